@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from functools import partial
 
 import attrs
 
@@ -11,6 +12,7 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.changes.checks.eviction_policies import describe_policies
 from pycluster.supervisor.changes.checks.ports import console_url
 from pycluster.supervisor.changes.live_settings import drop_node_overrides, needs_restart
+from pycluster.supervisor.changes.options.outdated_options import enforced_settings
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import port_entries
@@ -68,8 +70,8 @@ def describe_dry_plan(directory: ClusterDirectory, plan: Plan) -> list[str]:
     running = (each for each in config.active_nodes if each.node_id in alive)
     if count := sum(needs_restart(plan.before, plan.result, each) for each in running):
         lines.append(f"would restart {pluralize(count, 'node')}; direct clients would have to reconnect")
-    overrides = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
-    lines += describe_dropped_overrides(overrides)
+    overrides = drop_node_overrides(directory, plan.before, partial(enforced_settings, plan), dry_run=True)
+    lines += describe_overrides(directory, plan, overrides)
     lines += [*describe_backups(plan), *_describe_follower(plan), *describe_placement_change(plan)]
     for pattern, replacement in _CONDITIONAL_FORMS.items():
         lines = [re.sub(pattern, replacement, line) for line in lines]
@@ -238,8 +240,17 @@ def describe_overridden_options(plan: Plan) -> list[str]:
     return [f"{name} {state}; remove that override with `{unset} {name}`" for name, state in overridden]
 
 
-def describe_dropped_overrides(names: Mapping[str, str]) -> list[str]:
-    return [f"removed the per-node override of {name} on {nodes}" for name, nodes in names.items()]
+def describe_overrides(directory: ClusterDirectory, plan: Plan, dropped: Mapping[str, str]) -> list[str]:
+    """Return a line for each `dropped` per-node override, and for each that still overrides an option."""
+    saved = drop_node_overrides(directory, plan.before, plan.options.settings_for, dry_run=True)
+    remedy = "to replace it, repeat the command while the host is running"
+    return [
+        f"removed the per-node override of {name} on {nodes}"
+        if name in dropped
+        else f"warning: {name} keeps its value from CONFIG REWRITE on {nodes}; {remedy}"
+        for name, nodes in {**saved, **dropped}.items()
+        if name in dropped or not plan.seen.is_running
+    ]
 
 
 def already_running_message(directory: ClusterDirectory) -> str:

@@ -12,7 +12,7 @@ from pycluster.supervisor.changes.change_messages import (
     already_running_message,
     client_credentials,
     describe_backups,
-    describe_dropped_overrides,
+    describe_overrides,
     describe_placement_change,
     describe_plan,
     describe_reloads,
@@ -126,7 +126,7 @@ def _wait_for_other_hosts(directory: ClusterDirectory, plan: Plan, since: int) -
 
 def _describe_outcome(directory: ClusterDirectory, plan: Plan, outcome: PlanOutcome) -> list[str]:
     before, config = plan.before, plan.config
-    lines = [*describe_plan(plan), *describe_dropped_overrides(outcome.dropped), *outcome.problems]
+    lines = [*describe_plan(plan), *describe_overrides(directory, plan, outcome.dropped), *outcome.problems]
     committed = [f"{name} is now {each or 'none'}" for name, each in facts_among(plan.change.given).items()]
     lines = lines or describe_reloads(plan) or ([] if plan.backups or plan.follower else committed)
     if outcome.restarted:

@@ -1,13 +1,14 @@
 """Step 4 of `up` on a host without a supervisor: locks the directory and stores the plan."""
 
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
 
 from pycluster.supervisor.changes.change_messages import (
     describe_backups,
-    describe_dropped_overrides,
+    describe_overrides,
     describe_placement_change,
     describe_plan,
     multi_host_advice,
@@ -19,6 +20,7 @@ from pycluster.supervisor.changes.live_settings import (
     apply_to_running_nodes,
     drop_node_overrides,
 )
+from pycluster.supervisor.changes.options.outdated_options import enforced_settings
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.secrets import without_weak_secrets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -147,14 +149,16 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
     if plan.record != plan.seen.last_start:
         # The record precedes the config, so that a crash cannot leave a change on this host only.
         _store_record(directory, plan)
-    dropped = drop_node_overrides(directory, before, plan.options.settings_for)
+    dropped = drop_node_overrides(directory, before, partial(enforced_settings, plan))
     # Adopted nodes have not read the ACL file's current contents.
     stale = {*dropped} | ({"aclfile"} & {*plan.reloaded_files})
     claim = attrs.evolve(claim, config=config)
     if config != before or stale:
         directory.write_config(config)
         claim = _update_adopted_processes(claim, before, stale)
-    print_notes([*describe_plan(plan), *describe_dropped_overrides(dropped), *claim.applied.problems])
+    print_notes(
+        [*describe_plan(plan), *describe_overrides(directory, plan, dropped), *claim.applied.problems]
+    )
     print_notes([*multi_host_advice(directory, before, config), *describe_backups(plan)])
     if config.is_persistence_implicitly_off:
         print_notes([f"persistence is off while the cluster runs: {save_points_hint(directory.path)}"])

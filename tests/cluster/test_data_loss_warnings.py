@@ -61,7 +61,7 @@ def test_reducing_node_memory_requires_interactive_confirmation(command_line: Co
         for args in (("add-node",), ("config", "set", "maxmemory", "30mb")):
             status, output = on_terminal(command_line, "n", *args)
             assert (status, PROMPT in output) == (CANCELLED, True), output
-            assert f"port {port}: maxmemory will be 30 MiB per node, was 60 MiB per node" in output
+            assert f"port {port}: this lowers maxmemory from 60 MiB per node to 30 MiB per node" in output
         for refused_args, cause in (
             (("add-node", "--count", "3"), "--cache 60mb is too small"),
             (("config", "set", "maxmemory", "8mb"), "a node needs at least 16mb"),

@@ -113,6 +113,22 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     assert _node(port, password="secret").config_get("tcp-backlog") == {"tcp-backlog": "100"}
 
 
+def test_start_keeps_config_rewrite_values(up: Up, command_line: CommandLine) -> None:
+    port = up(nodes=1)
+    options = ("--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--appendonly", "no")
+    command_line.succeed("down")
+    command_line.succeed("up", "--detach", *options)
+    live = {"maxmemory": str(100 * 2**20), "maxmemory-policy": "noeviction", "appendonly": "yes"}
+    for name, value in live.items():
+        _node(port).config_set(name, value)
+    _node(port).config_rewrite()
+    command_line.succeed("down")
+    for mode in ("--dry-run", "--detach"):
+        done = command_line.run("up", mode, *options)
+        assert (done.stdout + done.stderr).count(f"keeps its value from CONFIG REWRITE on {port}") == 3
+    assert _node(port).config_get(*live) == live
+
+
 def test_config_rewrite_value_persists_until_up_changes_the_setting(
     up: Up, command_line: CommandLine
 ) -> None:

@@ -118,7 +118,9 @@ def predict_impact(
         losses += evictions
         # With `--cache`, a lower limit is a side effect that the user did not specify.
         if is_lower and (evictions or after.cache):
-            notes.append(f"{label}: maxmemory will be {describe_limit(limit)}, was {describe_limit(old)}")
+            notes.append(
+                f"{label}: this lowers maxmemory from {describe_limit(old)} to {describe_limit(limit)}"
+            )
     return Impact(notes=notes, losses=losses)
 
 

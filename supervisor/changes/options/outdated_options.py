@@ -20,10 +20,12 @@ from pycluster.supervisor.changes.options.duty_options import DutyChange
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import DATABASES_COUNT, Facts
 from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, setting_fact
+from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.configuration.user_history import USER_OPTIONS
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER, Duty
 
@@ -205,6 +207,13 @@ class StartReview:
             "start. Update the start command, or repeat it while the host is running to enforce it"
             for each in dict.fromkeys(options)
         ]
+
+
+def enforced_settings(plan: Plan, node: NodePlan) -> Mapping[str, str]:
+    """Return the settings that replace a node's `CONFIG REWRITE` overrides. A start keeps live changes."""
+    given = plan.options.settings_for(node)
+    live = () if plan.seen.is_running else _recorded_settings(given).keys() - {COMPRESSION_SETTING}
+    return {name: each for name, each in given.items() if name not in live or cluster_wide_restriction(name)}
 
 
 def _stated_settings(options: UpOptions) -> dict[str, str]:
