@@ -208,7 +208,8 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
             done = "nothing was restored"
             if counts.restored and not plan.dry_run:
                 done = _describe_partial_restore(counts.restored, is_intact=run.is_target_intact)
-                done += f"; rerun {'the same command' if plan.lost else 'with --missing'} to restore the rest"
+                rerun = "the same command" if plan.lost or plan.replace else "with --missing"
+                done += f"; rerun {rerun} to restore the rest"
             if counts.unconfirmed and not plan.dry_run:
                 unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
                 done = f"{done}; {unknown}" if counts.restored else unknown

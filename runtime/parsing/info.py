@@ -46,6 +46,30 @@ def compression_overhead_bytes(fields: Mapping[str, str]) -> int:
     return max(uncounted_bytes - sum(int(fields.get(name, 0)) for name in others), 0)
 
 
+def dataset_bytes(fields: Mapping[str, str]) -> int:
+    """Return the memory of a server's keys, from INFO memory and replication.
+
+    `used_memory_dataset` can include buffers that do not count towards `maxmemory`.
+    """
+
+    def number(name: str) -> int:
+        return int(fields.get(name, 0))
+
+    uncounted = number("mem_not_counted_for_evict") - number("value_compression_allowance_bytes")
+    if uncounted <= 0:
+        return number("used_memory_dataset")
+    backlog = min(number("mem_replication_backlog"), number("repl_backlog_size"))
+    counted = number("used_memory") - uncounted - backlog - number("used_memory_startup")
+    return max(min(number("used_memory_dataset"), counted), 0)
+
+
+def free_memory_bytes(fields: Mapping[str, str]) -> int:
+    """Return the memory left for keys below `maxmemory`, from INFO memory and replication."""
+    buffers = int(fields.get("used_memory_dataset", 0)) - dataset_bytes(fields)
+    used = int(fields.get("used_memory", 0)) - max(buffers, compression_overhead_bytes(fields))
+    return int(fields.get("maxmemory", 0)) - used
+
+
 def _drop_injected_lines(lines: list[str]) -> list[str]:
     """Drop every line in the list of replicas that is not a well-formed replica field.
 

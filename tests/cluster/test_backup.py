@@ -464,7 +464,7 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
     command_line.succeed("backup", folder)
     command_line.succeed("up", "--maxmemory", "80mb", "--plain-port", f"{port},maxmemory=30mb")
     output = command_line.succeed("restore", folder)
-    assert f"the cluster keeps its own cache and maxmemory of port {port}" in output
+    assert f"the cluster keeps its own --cache and maxmemory of port {port}" in output
     before = command_line.config
     dry = command_line.succeed("restore", folder, "--settings", "--dry-run")
     assert f"port {port}: maxmemory would be 20mb (currently 30mb)\n" in dry

@@ -45,7 +45,7 @@ def plain(cluster: LocalCluster) -> Iterator[Any]:
 def run(cluster: LocalCluster, *args: object, status: int = 0) -> str:
     done = run_command([*map(str, args), "--dir", str(cluster.directory)], timeout_s=COMMAND_TIMEOUT_S)
     assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout
+    return done.stdout + done.stderr
 
 
 def restore(cluster: LocalCluster, *args: object) -> str:
@@ -121,7 +121,7 @@ def test_application_keys_with_similar_names_are_restored(
     for key, value in {
         "shop:tag:name": "sixteen letters!",
         "tag:count": 7,
-        "page:etag:home": TOKEN,
+        "page:etag:home": TOKEN * 2,
         "cdc:{1}:orders:offset": "0/16B3748",
         "{0123456789ab}:cart": "book",
         "image": b"\xfc\x01" + b"pixel" * 20,
@@ -153,7 +153,7 @@ def test_backup_of_a_full_port_fits_that_port(cluster: LocalCluster, plain: Any,
     assert plain.dbsize() == keys
     plain.flushall()
     plain.config_set("maxmemory", "12mb")
-    run(cluster, "restore", backup, "--replace", "--yes", status=1)
+    assert "--missing" not in run(cluster, "restore", backup, "--replace", "--yes", status=1)
     assert plain.dbsize() < 0.8 * keys
 
 
@@ -166,3 +166,35 @@ def test_restore_of_a_full_cache_can_be_repeated(cluster: LocalCluster, plain: A
     for _ in range(2):
         run(cluster, "restore", backup, "--missing")
         assert plain.dbsize() > 0.95 * keys
+
+
+def test_no_prefix_revives_a_tag(cluster: LocalCluster, client: Any, tmp_path: Path) -> None:
+    caches = [Cache(client, prefix=prefix) for prefix in ("e", "page:e", "page_e", "etag:")]
+    for cache in caches:
+        cache.set("page", "old", TTL_S, tags=["users"])
+    run(cluster, "backup", tmp_path / "backup")
+    for cache in caches:
+        cache.invalidate("users")
+    output = run(cluster, "restore", tmp_path / "backup", "--replace")
+    assert [cache.get("page") for cache in caches] == [None] * 4
+    assert "because the cluster has keys" in output
+    assert "'page:etag:users'" in output
+
+
+def test_large_key_is_replaced_and_does_not_inflate_later_backups(
+    cluster: LocalCluster, plain: Any, tmp_path: Path
+) -> None:
+    plain.config_set("maxmemory", "16mb")
+    rng, large, full = random.Random(1), tmp_path / "large", tmp_path / "full"
+    for _ in range(2_600):
+        plain.lpush("queue", rng.randbytes(4_000))
+    run(cluster, "backup", large)
+    plain.flushall()
+    run(cluster, "restore", large)
+    assert restore(cluster, large, "--replace") == "1 key restored"
+    plain.flushall()
+    fill(plain, "noeviction")
+    keys = plain.dbsize()
+    run(cluster, "backup", full)
+    plain.flushall()
+    assert restore(cluster, full) == f"{keys} keys restored"

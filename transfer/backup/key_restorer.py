@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.client import Cluster, ResponseError
 from pycluster.client.errors import NoAckError, OutOfMemoryError
-from pycluster.client.patterns.cache.dumped_keys import is_cache_key, is_follower_key
+from pycluster.client.patterns.cache.dumped_keys import is_ambiguous_tag, is_cache_key, is_follower_key
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
@@ -42,6 +42,7 @@ _RESTORE_WITH_TOLERANCE = f"""#!lua flags=allow-oom
 local info = redis.call('INFO', 'memory')
 local function field(name) return tonumber(info:match('\\n' .. name .. ':(%d+)')) end
 local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[2]
+needed = needed - (tonumber(redis.pcall('MEMORY', 'USAGE', KEYS[1], 'SAMPLES', 0)) or 0)
 return needed <= field('maxmemory') * {MEMORY_TOLERANCE} and redis.call('RESTORE', KEYS[1], unpack(ARGV))"""
 
 
@@ -62,6 +63,7 @@ class RestoreCounts:
         selected_bytes: the part of `total_bytes` whose keys are restored or already exist.
         written_bytes: the part of `selected_bytes` whose keys are written.
         persistent_bytes: the part of `written_bytes` whose keys have no expiry.
+        ambiguous_keys: the first `cache_keys` of each file that could also be an application's keys.
     """
 
     restored: int = 0
@@ -76,6 +78,7 @@ class RestoreCounts:
     selected_bytes: int = 0
     written_bytes: int = 0
     persistent_bytes: int = 0
+    ambiguous_keys: list[str] = attrs.field(factory=list)
 
     def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
         return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
@@ -283,6 +286,8 @@ class _PartWorker:
                 options.has_data and is_cache_key(key, value, has_expiry=expiry_ms is not None)
             ):
                 counts.cache_keys += 1
+                if len(counts.ambiguous_keys) < REJECTIONS_MAX and is_ambiguous_tag(key, value):
+                    counts.ambiguous_keys.append(f"{key!r:.100}".removeprefix("b"))
             else:
                 counts.replaced += reply == 1
                 counts.selected_bytes += size_bytes

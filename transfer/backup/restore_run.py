@@ -128,7 +128,9 @@ class RestoreRun:
             restored = self._restore_all()
             if not plan.dry_run:
                 self._users.apply(self._targets[0].client, users)
-        self._report(describe_counts(self.counts, dry_run=plan.dry_run))
+        self._report(describe_counts(self.counts, dry_run=plan.dry_run, has_data=has_data))
+        if keys := ", ".join(self.counts.ambiguous_keys):
+            self.warnings.append(f"skipped keys that are indistinguishable from cache tags, including {keys}")
         if plan.patterns and self.counts.processed_count == self.counts.unmatched:
             self._report(
                 f"no key in the backup matches {join_with_and([repr(each) for each in plan.patterns])}"
@@ -205,7 +207,7 @@ class RestoreRun:
         if not restored:
             raise TargetFullError("; ".join(failures))
         if failures and not plan.dry_run:
-            rerun = "rerun the same command" if plan.lost else "use --missing"
+            rerun = "rerun the same command" if plan.lost or plan.replace else "use --missing"
             failures.append(f"the other data was restored; {rerun} to restore the rest")
         self._failures += failures
         return restored
@@ -311,7 +313,7 @@ class RestoreRun:
             self.warnings.append(self._plan.name_data_set(target.data, warning))
 
 
-def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:
+def describe_counts(counts: RestoreCounts, *, dry_run: bool, has_data: bool = False) -> str:
     """Summarize the key counts of a restore or dry run."""
     text = f"{pluralize(counts.restored, 'key')} {'would be ' if dry_run else ''}restored"
     if counts.replaced == 1:
@@ -326,4 +328,5 @@ def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:
         text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
     if counts.cache_keys:
         text += f"; skipped {pluralize(counts.cache_keys, 'cache key')} that may have been invalidated"
+        text += ", because the cluster has keys" if has_data else " by a PostgreSQL follower"
     return text

@@ -144,7 +144,7 @@ def option_labels(options: UpOptions) -> list[str]:
     """Return the names of the settings in `options`, for messages."""
     entries = [PortEntry(port, name) for port, names in options.port_settings.items() for name in names]
     scoped = {f"{each.setting} of {each.scope}" for each in entries + port_entries(options.client_settings)}
-    return [*options.settings, *(["cache"] if options.cache else []), *sorted(scoped)]
+    return [*options.settings, *(["--cache"] if options.cache else []), *sorted(scoped)]
 
 
 def _diff_settings(wanted: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str]:

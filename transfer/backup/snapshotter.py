@@ -11,7 +11,7 @@ import attrs
 from pycluster.client import Address, Cluster, ClusterError
 from pycluster.client.errors import NoPermissionError
 from pycluster.runtime import clock
-from pycluster.runtime.parsing.info import keys_by_database
+from pycluster.runtime.parsing.info import dataset_bytes, keys_by_database
 from pycluster.transfer.backup.coverage import MigratingSlots, Snapshot, covered_slots, open_slots
 from pycluster.transfer.backup.key_count import keys_min
 from pycluster.transfer.backup.manifest import BackupError, DataSet, Part
@@ -297,9 +297,9 @@ class Snapshotter:
         """
         unix_ms = clock.unix_ms()
         expected_keys = keys_min(link.position, info(origin.client, source, "default"))
-        fields = info(origin.client, link.address, "memory", "keyspace")
+        fields = info(origin.client, link.address, "default")
         databases = keys_by_database(fields)
-        memory_bytes = int(fields.get("used_memory_dataset", 0))
+        memory_bytes = dataset_bytes(fields)
         saved_bytes = int(fields.get("value_compression_saved_bytes", 0))
         self._expected_bytes += memory_bytes + saved_bytes
         stem = origin.file_stem(slots) + suffix
@@ -353,7 +353,7 @@ class Snapshotter:
     def _measure_again(self, client: Cluster[bytes], node: Address, first_bytes: int) -> int:
         """Return the memory of a node's data after its snapshot. `first_bytes` can include queued output."""
         try:
-            return min(first_bytes, int(info(client, node, "memory").get("used_memory_dataset", first_bytes)))
+            return min(first_bytes, dataset_bytes(info(client, node, "default")))
         except ClusterError as exc:
             self.warnings.append(
                 f"the snapshot of {node} is complete, but `restore` may overestimate the memory that it "

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime import clock
-from pycluster.runtime.parsing.info import compression_overhead_bytes, keys_by_database
+from pycluster.runtime.parsing.info import dataset_bytes, free_memory_bytes, keys_by_database
 from pycluster.runtime.polling import retry_on
 from pycluster.supervisor.wording import format_mib
 from pycluster.transfer.backup.key_restorer import MEMORY_TOLERANCE, TIMEOUT_S
@@ -105,16 +105,12 @@ def fetch_target_state(client: Cluster[bytes], slots: int = ALL_SLOTS) -> Target
     is_cluster = info(client, client.primaries[0], "cluster").get("cluster_enabled") == "1"
     owners = slot_owners(client) if is_cluster else {client.primaries[0]: ALL_SLOTS}
     fields = {node: info(client, node, "default") for node in owners}
-    free_bytes = [
-        int(each.get("maxmemory", 0)) - int(each.get("used_memory", 0)) + compression_overhead_bytes(each)
-        for node, each in fields.items()
-        if owners[node] & slots
-    ]
+    free_bytes = [free_memory_bytes(each) for node, each in fields.items() if owners[node] & slots]
     is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
     return TargetState(
         keys=sum(sum(keys_by_database(each).values()) for each in fields.values()),
         free_bytes=sum(free_bytes) if is_limited else None,
-        data_bytes=sum(int(each.get("used_memory_dataset", 0)) for each in fields.values()),
+        data_bytes=sum(map(dataset_bytes, fields.values())),
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
         policies=frozenset(each.get("maxmemory_policy", "") for each in fields.values()),
         compresses=all(each.get("value_compression") == "yes" for each in fields.values()),

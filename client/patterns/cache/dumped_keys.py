@@ -18,8 +18,9 @@ _ENVELOPE_PREFIX: Final = bytes((MAGIC, VERSION))
 _MATCH_ENVELOPE_FIELDS: Final = re.compile(rb"(?s)\0l[0-9a-f]{14}|[\0-\x7f][^\0][\0\x40\x80]\0.{12}").match
 """Matches a load lock, or a value's flags, serializer and freshness, which is a real time or "forever"."""
 _MATCH_TAG_VERSION: Final = re.compile(rb"[0-9a-f]{16}").fullmatch
-_SEARCH_TAG_NAME: Final = re.compile(rb"(?<!\be)(?<!_e)tag:.").search
-"""A cache's prefix needs no separator. Only the word ``etag`` is exempt, as ETags resemble tag versions."""
+_SEARCH_TAG_NAME: Final = re.compile(rb"tag:.").search
+"""A cache's prefix needs no separator. Even ``etag:x`` is a tag if the prefix is ``e``."""
+_SEARCH_TAG_WORD: Final = re.compile(rb"(?<![A-Za-z])tag:.").search
 _MATCH_FOLLOWER_NAME: Final = re.compile(rb"cdc:\{\d+\}:[^:]+:").match
 _MATCH_SEMANTIC_NAME: Final = re.compile(rb"(?s)semantic:.*:[0-9a-f]{32}").fullmatch
 _MATCH_SPREAD_NAME: Final = re.compile(rb"(?s)\{([0-9a-f]{12})\}:(.*)").fullmatch
@@ -44,6 +45,16 @@ def is_cache_key(key: bytes, payload: bytes, *, has_expiry: bool) -> bool:
         return True
     is_tag = bool(_MATCH_TAG_VERSION(start) and _SEARCH_TAG_NAME(key))
     return has_expiry and (is_tag or _is_spread_copy(key))
+
+
+def is_ambiguous_tag(key: bytes, payload: bytes) -> bool:
+    """Return whether a key that ``is_cache_key`` accepts could be an application's key, such as an ETag.
+
+    The backup cannot decide this, because a value that was cached later may hold the tag's version.
+    """
+    if payload[0] != TYPE_STRING or not _SEARCH_TAG_NAME(key) or _SEARCH_TAG_WORD(key):
+        return False
+    return bool(_MATCH_TAG_VERSION(string_start(payload, HEADER_BYTES)))
 
 
 def _is_semantic_entry(key: bytes, payload: bytes) -> bool:

@@ -25,3 +25,13 @@ def test_node_that_fails_after_its_snapshot_causes_a_warning() -> None:
     [warning] = snapshotter.warnings
     assert "may overestimate the memory" in warning
     assert warning.endswith("connection refused")
+
+
+def test_uncounted_buffers_are_not_recorded_as_data() -> None:
+    reply = (
+        b"used_memory:28000\r\nused_memory_dataset:24000\r\nmem_not_counted_for_evict:12000\r\n"
+        b"mem_replication_backlog:4000\r\nrepl_backlog_size:4000\r\n"
+    )
+    client = Mock(execute=Mock(return_value=reply))
+    snapshotter = Snapshotter(Mock(), Mock())
+    assert snapshotter._measure_again(client, NODE, 24_000) == 12_000
