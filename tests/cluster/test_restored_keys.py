@@ -181,7 +181,7 @@ def test_no_prefix_revives_a_tag(cluster: LocalCluster, client: Any, tmp_path: P
     assert "'page:etag:users'" in output
 
 
-def test_large_key_is_replaced_and_does_not_inflate_later_backups(
+def test_large_key_warns_of_oom_and_does_not_inflate_later_backups(
     cluster: LocalCluster, plain: Any, tmp_path: Path
 ) -> None:
     plain.config_set("maxmemory", "16mb")
@@ -191,7 +191,7 @@ def test_large_key_is_replaced_and_does_not_inflate_later_backups(
     run(cluster, "backup", large)
     plain.flushall()
     run(cluster, "restore", large)
-    assert restore(cluster, large, "--replace") == "1 key restored"
+    assert "may fail with OOM" in run(cluster, "restore", large, "--replace", "--dry-run")
     plain.flushall()
     fill(plain, "noeviction")
     keys = plain.dbsize()

@@ -63,6 +63,7 @@ class RestoreCounts:
         selected_bytes: the part of `total_bytes` whose keys are restored or already exist.
         written_bytes: the part of `selected_bytes` whose keys are written.
         persistent_bytes: the part of `written_bytes` whose keys have no expiry.
+        large_sizes: the sizes of the existing keys that exceed a batch.
         ambiguous_keys: the first `cache_keys` of each file that could also be an application's keys.
     """
 
@@ -78,6 +79,7 @@ class RestoreCounts:
     selected_bytes: int = 0
     written_bytes: int = 0
     persistent_bytes: int = 0
+    large_sizes: list[int] = attrs.field(factory=list)
     ambiguous_keys: list[str] = attrs.field(factory=list)
 
     def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
@@ -281,6 +283,7 @@ class _PartWorker:
                 raise error
             if reply == 1 and not options.replace:
                 counts.already_present += 1
+                counts.large_sizes += [size_bytes] if size_bytes > BATCH_BYTES_MAX else []
                 counts.selected_bytes += size_bytes
             elif is_follower_key(key, value) or (
                 options.has_data and is_cache_key(key, value, has_expiry=expiry_ms is not None)

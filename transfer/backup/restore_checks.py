@@ -151,6 +151,10 @@ class RestoreChecks:
         if state.free_bytes is None or fits_entirely(data, state):
             return ""
         counts = self._restorer.count(data, target.endpoint, self._plan.slots_of(data))
+        largest_bytes = max(counts.large_sizes, default=0)
+        if self._plan.replace and largest_bytes > max(state.free_bytes, state.data_bytes / 2):
+            problem = "replacing the largest key may fail with OOM; if it does, delete it or raise maxmemory"
+            self._warn(self._plan.name_data_set(data, problem))
 
         def fraction(unix_ms: float) -> float:
             size_bytes = counts.persistent_bytes if unix_ms == math.inf else counts.written_bytes
