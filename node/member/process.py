@@ -215,7 +215,9 @@ async def serve_member(
     async def serve_settings() -> None:
         path = spec.bus_socket.with_name(SETTINGS_SOCKET_NAME.format(port=spec.port))
         assignment = Assignment(spec.settings, spec.settings_version)
-        await serve_assignment(path, assignment, entries, server.apply_settings, report_settings_version)
+        await serve_assignment(
+            path, assignment, baseline, entries, server.apply_settings, report_settings_version
+        )
 
     async def discard_leftovers() -> None:
         await shard_state.discard_requested.wait()

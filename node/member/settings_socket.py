@@ -15,6 +15,7 @@ import trio
 
 from pycluster.node._engine import EngineError, node_file_limit
 from pycluster.node.settings.assignment import Assignment
+from pycluster.node.settings.baseline import SettingsBaseline
 from pycluster.node.settings.entries import NodeEntries
 from pycluster.runtime.sockets.replaceable_socket import listening_privately
 
@@ -27,6 +28,7 @@ ACCEPT_RETRY_DELAY_S = 1.0
 async def serve_assignment(
     path: Path,
     assignment: Assignment,
+    baseline: SettingsBaseline,
     entries: NodeEntries,
     on_settings_change: Callable[[], None],
     on_new_version: Callable[[int], None],
@@ -37,6 +39,7 @@ async def serve_assignment(
         before = assignment.applied_version
         if "settings" in request:
             assignment.assign(request["settings"], request["version"], request["stale"])
+            baseline.record_reassignment(assignment.pending)
         assignment.confirm(request.get("applied", ()))
         if values := request.get("apply"):
             assignment.confirm(_apply(entries, values))

@@ -1,6 +1,6 @@
 """Finds the settings of a node that differ from the values assigned by the cluster."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from pycluster.node._engine import Engine
 from pycluster.node.setting_facts import facts_by_name
@@ -25,6 +25,14 @@ class SettingsBaseline:
     def __init__(self, assigned: Mapping[str, str], configured: Mapping[str, str]) -> None:
         self._assigned, self._configured = assigned, configured
         self._adjusted: dict[str, tuple[str, str]] = {}
+        self._reassigned: set[str] = set()
+
+    def record_reassignment(self, names: Iterable[str]) -> None:
+        """Record settings that the cluster has changed since the start. Any value of theirs may be an
+        override, including the value at the start.
+        """
+        facts = facts_by_name()
+        self._reassigned.update(facts[name]["name"] for name in names if name in facts)
 
     def record_startup_adjustments(self, actual: Mapping[str, str]) -> None:
         """Record the settings that the node adjusted itself at startup, such as ``maxclients`` under a low
@@ -46,6 +54,6 @@ class SettingsBaseline:
             actual, configured = self._adjusted.get(name, (None, value))
             if value == actual:
                 value = configured
-            if value != self._assigned[name]:
+            if value != self._assigned[name] or name in self._reassigned:
                 changed[name] = value
         return changed

@@ -129,6 +129,15 @@ def test_start_keeps_config_rewrite_values(up: Up, command_line: CommandLine) ->
     assert _node(port).config_get(*live) == live
 
 
+def test_config_rewrite_saves_a_return_to_the_startup_value(up: Up, command_line: CommandLine) -> None:
+    node = _node(port := up(nodes=1))
+    command_line.succeed("up", "--maxmemory-policy", "allkeys-lru")
+    node.config_set("maxmemory-policy", "noeviction")
+    node.config_rewrite()
+    command_line.succeed("restart", str(port))
+    assert node.config_get("maxmemory-policy") == {"maxmemory-policy": "noeviction"}
+
+
 def test_config_rewrite_value_persists_until_up_changes_the_setting(
     up: Up, command_line: CommandLine
 ) -> None:
