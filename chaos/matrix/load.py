@@ -21,6 +21,10 @@ from pycluster.runtime.polling import poll
 
 PROGRESS_TIMEOUT_S = 60.0
 RETRY_INTERVAL_S = 0.2
+YIELD_AFTER_S = 5.0
+"""After this wait for progress, only the stalled cells run. All cells share one interpreter, which on a busy
+machine can delay a TLS handshake beyond the time that a cache allows for it.
+"""
 
 
 @attrs.define
@@ -44,6 +48,7 @@ class CellRun:
         self.loops: list[_Loop] = []
         self.workload: Workload | None = None
         self.last_error = "a step did not return"
+        self.is_yielding = False
         self._kind, self._deployment, self._rng = kind, deployment, random.Random(f"{seed} {cell}")
         self._verdict: tuple[Status, str] | None = None
         self._threads: list[threading.Thread] = []
@@ -113,9 +118,10 @@ class CellRun:
         while not self._stop.is_set():
             with loop.lock:
                 begin = time.monotonic()
-                if may_run.is_set() and self._attempt(step):
+                is_due = may_run.is_set() and not self.is_yielding
+                if is_due and self._attempt(step):
                     loop.steps, loop.succeeded_since = loop.steps + 1, begin
-                elif may_run.is_set():
+                elif is_due and may_run.is_set():
                     loop.errors += 1
             loop.wake.wait(self._rng.uniform(0.5, 1.5) * self._kind.pause_s)
             loop.wake.clear()
@@ -178,7 +184,11 @@ class Load:
                 if not run.is_decided and any(loop.succeeded_since < begin for loop in run.loops)
             ]
             if not stalled:
-                return
+                break
+            for run in self.runs:
+                run.is_yielding = run not in stalled and time.monotonic() - begin >= YIELD_AFTER_S
+        for run in self.runs:
+            run.is_yielding = False
         for run in stalled:
             run.decide(status, f"{reason} within {PROGRESS_TIMEOUT_S:.0f} s: {run.last_error}")
 
