@@ -18,9 +18,7 @@ from pycluster.client.connections.async_dedicated import AsyncDedicatedConnectio
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_broadcast import run_on_current_shards
 from pycluster.client.executors.async_observed import make_async_executor
-from pycluster.client.forks import (
-    defer_forks,
-)
+from pycluster.client.forks import defer_forks
 from pycluster.client.identity import PicklableClient
 from pycluster.client.locks.async_plain_lock import AsyncPlainLock
 from pycluster.client.options import ReadFrom, Settings

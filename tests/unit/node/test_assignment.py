@@ -10,6 +10,7 @@ import trio.testing
 from pycluster.node._engine import Engine
 from pycluster.node.member.settings_socket import serve_assignment
 from pycluster.node.settings.assignment import Assignment
+from pycluster.node.settings.baseline import SettingsBaseline
 from pycluster.node.settings.entries import NodeEntries
 from pycluster.runtime.user_lines import USERS
 
@@ -58,8 +59,8 @@ async def test_abandoned_requests_are_handled_in_order(tmp_path: Path) -> None:
         json.dumps({"settings": {"hz": "30"}, "version": 5, "stale": ["tls-cert-file"]}),
     ]
     async with trio.open_nursery() as tasks:
-        entries = NodeEntries(engine, {})
-        tasks.start_soon(serve_assignment, path, assignment, entries, lambda: None, versions.append)
+        entries, baseline = NodeEntries(engine, {}), SettingsBaseline({}, {})
+        tasks.start_soon(serve_assignment, path, assignment, baseline, entries, lambda: None, versions.append)
         await trio.testing.wait_all_tasks_blocked()
         for request in requests:
             with socket.socket(socket.AF_UNIX) as connection:
