@@ -12,6 +12,12 @@ const MIB: usize = 1 << 20;
 
 /// Starts a test without cached pages, and returns the resident memory.
 fn reset(cache_limit_bytes: usize) -> usize {
+    // The harness's main thread allocates until it blocks, and the heap's accounting is process-wide.
+    while std::fs::read_to_string("/proc/self/stat").unwrap().rsplit_once(") S ").is_none()
+        && std::thread::current().name() != Some("main")
+    {
+        std::thread::yield_now();
+    }
     enable_heap();
     set_cache_limit(cache_limit_bytes as u64);
     release_cached_pages(0, u64::MAX);

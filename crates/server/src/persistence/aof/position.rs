@@ -140,6 +140,7 @@ mod tests {
         assert_eq!(position.tail_ranges_at(after).last(), Some(&(end + 60..end + 100)));
         let line = EndMarker { position: replication_info(0, "c", 10), tail_bytes: 0 }.encode();
         let last = feed_annotation(&mut position, after, &line);
-        assert_eq!(position.position_at(last, false), Some(replication_info(0, "c", 10)));
+        let inexact = ReplicationInfo { is_exact: false, ..replication_info(0, "c", 10) };
+        assert_eq!(position.position_at(last, false), Some(inexact));
     }
 }
