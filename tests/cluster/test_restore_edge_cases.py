@@ -91,7 +91,7 @@ def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
     assert plain.get("order") == b"paid"
 
 
-def test_replacing_a_large_key_needs_no_free_memory(
+def test_replacing_a_large_key_without_free_memory_only_warns(
     cluster: LocalCluster, slots: Any, tmp_path: Path
 ) -> None:
     slots.mset({f"{{small}}{number}": number for number in range(1_000)})
@@ -99,7 +99,10 @@ def test_replacing_a_large_key_needs_no_free_memory(
     run("backup", tmp_path / "backup", "--dir", cluster.directory)
     slots.config_set("maxmemory", "18mb")
     restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--match", "large", "--replace")
-    assert run(*restore, "--dry-run").stderr == ""
+    assert run(*restore, "--dry-run").stderr == (
+        "warning: slots: replacing the largest key may fail with OOM; "
+        "if it does, delete it or raise maxmemory\n"
+    )
     slots.config_set("maxmemory", 0)
     slots.delete("large")
     slots.set("other", bytes(12_000_000))
