@@ -3,6 +3,9 @@
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
+_SYNONYMS = {"password": ("requirepass-file", "requirepass")}
+"""Our names for what other programs call differently, the preferred name first."""
+
 # The maximum number of names in a list.
 NAMES_SHOWN_MAX = 8
 
@@ -40,6 +43,9 @@ def group_by_problem(problems: Iterable[tuple[str, str]], separator: str) -> lis
 def did_you_mean_suffix(typed: str, known: Iterable[str], prefix: str = "") -> str:
     """Return the message suffix `; did you mean NAME?`, or an empty string if there is no close match."""
     typed, names = typed.lower(), sorted(set(known))
+    for intended in (f"{typed}s", *_SYNONYMS.get(typed, ())):
+        if intended in names:
+            return f"; did you mean {prefix}{intended}?"
     # A name without its first word, as `compression` for `value-compression`, is not a close match.
     completions = [name for name in names if name.endswith(f"-{typed}")]
     matches = completions if len(completions) == 1 else get_close_matches(typed, names, n=1, cutoff=0.8)

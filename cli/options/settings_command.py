@@ -64,7 +64,7 @@ class SettingsCommand(GroupedOptionsCommand):
                 settings += [f"--{found[0]}", found[1]]
                 continue
             if name not in own and not is_secret_file_option(name):
-                check_names([name], others=names)
+                check_names([name], others=[*names, "requirepass-file"])
             if not values and name not in flags:
                 raise InputError(f"option --{name} needs a value")
             if name not in own:

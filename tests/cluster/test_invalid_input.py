@@ -32,6 +32,8 @@ def _assert_refused(command_line: CommandLine, args: list[str], message: str) ->
         (["up", "--port", "65534"], "65535"),
         (["up", "--port", "0"], "--port"),
         (["up", "--bogus", "1"], "unknown option --bogus"),
+        (["up", "--replica", "1"], "did you mean --replicas?"),
+        (["up", "--password", "secret"], "did you mean --requirepass-file?"),
         (["up", "--maxmemory"], "--maxmemory"),
         (["up", "--maxmemory", "lots"], "--maxmemory"),
         (["up", "--maxmemory-policy", "fifo"], "--maxmemory-policy"),
