@@ -157,8 +157,10 @@ def _unprivileged(programs: Path, directory: Path) -> tuple[list[str], dict[str,
     """Return a command prefix and `subprocess` arguments for PostgreSQL, which refuses to run as root."""
     if os.geteuid():
         return [], {"cwd": directory}
+    os.chown(directory, _NOBODY, _NOBODY)
     if all(one.stat().st_mode & 0o001 for one in (*programs.resolve().parents, *directory.parents)):
-        os.chown(directory, _NOBODY, _NOBODY)
         return [], {"cwd": directory, "user": _NOBODY, "group": _NOBODY, "extra_groups": []}
-    # Only root can reach the programs. In a user namespace, root's files belong to another user ID.
-    return ["unshare", "--user", f"--map-user={_NOBODY}", f"--map-group={_NOBODY}"], {"cwd": directory}
+    # A parent, such as a home directory, is private. The securebit makes access(2) honour the capability.
+    identity = (f"--reuid={_NOBODY}", f"--regid={_NOBODY}", "--clear-groups", "--securebits=+no_setuid_fixup")
+    capability = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
+    return ["setpriv", *identity, *capability], {"cwd": directory}
