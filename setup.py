@@ -70,7 +70,12 @@ setup(
     rust_extensions=[
         *(
             RustExtension(
-                module, f"{crate}/Cargo.toml", features=["python"], debug=False, py_limited_api=True
+                module,
+                f"{crate}/Cargo.toml",
+                features=["python"],
+                debug=False,
+                py_limited_api=True,
+                cargo_manifest_args=["--locked"],
             )
             for module, crate in MODULES.items()
         ),
@@ -80,6 +85,7 @@ setup(
             "crates/relay/Cargo.toml",
             binding=Binding.Exec,
             debug=False,
+            cargo_manifest_args=["--locked"],
         ),
     ],
     packages=[

@@ -1,4 +1,4 @@
-# Runs all tests once a week, including the extended ones that a push leaves out.
+# Runs all tests once a week, including the extended ones that a push leaves out, with the newest Python packages.
 name: Extended tests
 
 on:
@@ -22,6 +22,8 @@ jobs:
         with:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/rust
+      - run: scripts/tools/update-constraints --upgrade && git diff scripts/constraints.txt
       - run: sudo env "PATH=$PATH" "HOME=$HOME" PYCLUSTER_CI_TIMEOUT=320m .ci/run --all
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}

@@ -31,6 +31,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
+      - uses: ./.github/actions/rust
       - run: scripts/build-wheels ${{ matrix.words }}
       - uses: actions/upload-artifact@v4
         with:

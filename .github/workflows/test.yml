@@ -31,6 +31,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
+      - uses: ./.github/actions/rust
       # For Redis 8.8, PostgreSQL and Helm.
       - if: matrix.tier == 2
         uses: mamba-org/setup-micromamba@v2
@@ -59,6 +60,7 @@ jobs:
         with:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/rust
       - run: scripts/tools/try-python ${{ matrix.python }}
         env:
           PYCLUSTER_BUILD: quick

@@ -1,6 +1,7 @@
 # Builds .venv: checks the required tools, shows progress and explains failures. Sourced by venv.sh, which decides when to build.
 
 build_log="$root/build/install.log"
+constraints="$root/scripts/constraints.txt"
 
 fail() {
     echo "pycluster: $*" >&2
@@ -116,8 +117,8 @@ install() {
     # Without build isolation, cargo always sees the same interpreter and can reuse its build cache.
     # redis-py is for the examples in README.md. With -v, pip streams cargo's output.
     make_venv &&
-        "$python" -m pip install "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
-        "$python" -m pip install -v --no-build-isolation --editable ".${pip_extra:+[$pip_extra]}" &&
+        "$python" -m pip install --constraint "$constraints" "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
+        "$python" -m pip install --constraint "$constraints" -v --no-build-isolation --editable ".${pip_extra:+[$pip_extra]}" &&
         printf '%s\n%s\n' "$pip_extra" "$state" >"$venv/install.stamp"
 }
 
@@ -125,7 +126,7 @@ install() {
 install_tools() {
     make_venv &&
         "$python" scripts/lib/requirements.py "$1" >build/requirements.txt &&
-        "$python" -m pip install --no-compile --requirement build/requirements.txt
+        "$python" -m pip install --constraint "$constraints" --no-compile --requirement build/requirements.txt
 }
 
 # Prints the build's latest step and its estimated share of the whole. On a terminal, it updates a single line every second.

@@ -42,7 +42,7 @@ collect_profile() {
     # their counts would otherwise be lost.
     {
         python -m venv "$directory/venv" &&
-            "$directory/venv/bin/python" -m pip install --disable-pip-version-check "$work/made"/*.whl &&
+            "$directory/venv/bin/python" -m pip install --disable-pip-version-check --constraint "$constraints" "$work/made"/*.whl &&
             LLVM_PROFILE_FILE="$directory/%m%c.profraw" "$directory/venv/bin/python" "$root/scripts/lib/train_engine.py" &&
             "$profdata" merge --output "$directory/engine.profdata" "$directory"/*.profraw
     } >>"$log" 2>&1 || fail "the PGO training run failed: $(tail -n 1 "$log") (full output in $log)"

@@ -10,7 +10,7 @@
 # Set PYCLUSTER_BUILD=quick or unoptimised for a faster development build of the engine: see docs/internals/contributing.md.
 #
 # A stamp file in .venv records the name, size and mtime of every build input. While it matches, the only overhead at
-# startup is one `find`. New or changed Python files need no build, and changed Rust files need cargo but not pip.
+# startup is listing them. New or changed Python files need no build, and changed Rust files need cargo but not pip.
 
 venv="$root/.venv"
 python="$venv/bin/python"
@@ -75,24 +75,21 @@ ensure_any_engine() {
 
 # Prints the inputs of the extension modules and the environment, one line per file. A non-default build kind comes first.
 build_state() {
-    (
-        cd "$root"
-        [[ -z "${PYCLUSTER_BUILD:-}" ]] || echo "$PYCLUSTER_BUILD build"
-        echo */__init__.py package/*.py
-        find pyproject.toml setup.py Cargo.toml Cargo.lock crates \
-            \( -name target -o -name fuzz -o -name tests \) -prune -o \
-            -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' -o -name setup.py \) \
-            -printf '%p %s %T@\n' 2>/dev/null || true
-    )
+    [[ -z "${PYCLUSTER_BUILD:-}" ]] || echo "$PYCLUSTER_BUILD build"
+    packaging_state
+    list_files Cargo.toml Cargo.lock crates \( -name target -o -name fuzz -o -name tests \) -prune -o \
+        -type f \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.lua' \)
 }
 
 # Prints the inputs of pip's editable installation and of the import root.
 packaging_state() {
-    (
-        cd "$root"
-        echo */__init__.py package/*.py
-        find pyproject.toml setup.py -printf '%p %s %T@\n'
-    )
+    (cd "$root" && echo */__init__.py package/*.py)
+    list_files pyproject.toml setup.py scripts/constraints.txt
+}
+
+# Prints the name, size and mtime of the files that `find` selects. BusyBox's `find` has no -printf.
+list_files() {
+    (cd "$root" && TZ=UTC0 find "$@" -exec stat -c '%n %s %y' {} +) || fail "cannot list the build's inputs in $root"
 }
 
 # Succeeds if an environment with the extra $1 has everything that the extra $2 provides.

@@ -20,6 +20,7 @@ BASIC_TOOLS = (
     "tail",
     "grep",
     "sed",
+    "stat",
     "tee",
     "mkdir",
     "rm",
@@ -41,8 +42,9 @@ def checkout(tmp_path: Path) -> Path:
     """A minimal checkout with only the files that the scripts read."""
     root = tmp_path / "checkout"
     shutil.copytree(CHECKOUT / "scripts", root / "scripts")
-    for name in ("pyproject.toml", "setup.py", "Cargo.toml"):
+    for name in ("pyproject.toml", "setup.py", "Cargo.toml", "Cargo.lock"):
         shutil.copy(CHECKOUT / name, root)
+    (root / "crates").mkdir()
     return root
 
 

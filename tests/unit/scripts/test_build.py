@@ -127,7 +127,9 @@ def test_changed_rust_sources_are_built_without_pip_even_after_a_compile_error(
     assert (checkout / "installs").read_text().splitlines() == [". skip=1", *["--inplace skip=1"] * 2]
 
 
-@pytest.mark.parametrize("changed", ["pyproject.toml", "setup.py", "new_package/__init__.py"])
+@pytest.mark.parametrize(
+    "changed", ["pyproject.toml", "setup.py", "scripts/constraints.txt", "new_package/__init__.py"]
+)
 def test_changed_packaging_is_installed_with_pip_until_that_succeeds(
     checkout: Path, run: Run, builder: Callable[..., None], changed: str
 ) -> None:
@@ -140,6 +142,29 @@ def test_changed_packaging_is_installed_with_pip_until_that_succeeds(
     builder(SUCCESS)
     assert run("pycluster", "up").returncode == 0
     assert (checkout / "installs").read_text().splitlines() == [". skip=1"] * 3
+
+
+def test_changed_rust_file_is_rebuilt_with_busybox(
+    checkout: Path, tools: Path, run: Run, builder: Callable[..., None]
+) -> None:
+    if (busybox := shutil.which("busybox")) is None:
+        pytest.skip("BusyBox is not installed")
+    for name in ("find", "stat"):
+        (tools / name).unlink()
+        (tools / name).symlink_to(busybox)
+    builder(SUCCESS)
+    for text in ("", "mod new;"):
+        (checkout / "crates" / "lib.rs").write_text(text)
+        assert "built in" in run("pycluster", "up").stderr
+        assert run("pycluster", "up").stderr == ""
+
+
+def test_failure_to_list_the_sources_is_an_error(tools: Path, run: Run, builder: Callable[..., None]) -> None:
+    builder(SUCCESS)
+    (tools / "stat").unlink()
+    result = run("pycluster", "up")
+    assert result.returncode == 2
+    assert "cannot list the build's inputs" in result.stderr
 
 
 def test_bench_command_builds_a_missing_load_generator_without_the_launcher(
