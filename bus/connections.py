@@ -295,4 +295,5 @@ class Bus:
             unready=tuple(unready_replicas(cluster_map, all_lives)),
             is_coordinator=self.runner.host.is_coordinator,
             unlinked=tuple(node_id for node_id in lives if not self._nodes.is_linked(node_id)),
+            pubsub_gaps=self.pubsub.gap_count,
         )

@@ -34,6 +34,7 @@ from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER, wire_names
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
 from pycluster.runtime.frames import FrameError
+from pycluster.runtime.limited_log import LimitedLog
 
 log = logging.getLogger(__name__)
 
@@ -43,6 +44,7 @@ CLUSTER_MAP_TIMEOUT_S = 2.0
 """How long to wait for a cluster map that includes another host's new node."""
 MULTIPART_BYTES_MAX = 64 << 20
 """Size limit for a multi-part message, larger than any batch that a node sends."""
+_GAP_WARNING = "restored the pub/sub link to host %.8s, whose subscribers may have missed messages: %s"
 
 
 @message_class
@@ -241,13 +243,18 @@ class PubSubBridge:
 
     async def _maintain_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
         backoff = ExponentialBackoff(RECONNECT_DELAY_MIN_S, RECONNECT_DELAY_MAX_S)
+        limited_log, loss_reason = LimitedLog(log), None
         with scope:
             while True:
                 self._reconnect_events[host_id] = reconnected = trio.Event()
-                attempted_at = trio.current_time()
+                attempted_at, was_connected = trio.current_time(), False
                 try:
                     async with await self._connect(host_id) as stream:
                         backoff.reset()
+                        was_connected = True
+                        if loss_reason is not None:
+                            self._hub.gap_count += 1
+                            limited_log.warning(_GAP_WARNING, host_id, loss_reason)
                         with self._managing_probes(stream, host_id):
                             await self._run_connection(host_id, stream)
                     reason = "the peer closed the connection"
@@ -255,6 +262,8 @@ class PubSubBridge:
                     reason = reason_of(exc)
                 finally:
                     self._hub.handle_host_lost(host_id)
+                if was_connected:
+                    loss_reason = reason
                 log.debug("no pub/sub connection to host %.8s: %s", host_id, reason)
                 jitter = jittered(1, self._rng)
                 await trio.sleep(RECONNECT_DELAY_MIN_S * jitter)

@@ -74,6 +74,8 @@ class PubSubHub:
         self._remote_nodes: dict[HostId, set[NodeId]] = {}
         """The known nodes of each remote host."""
         self._has_garbage = trio.Event()
+        self.gap_count = 0
+        """How often a lost link to another host was restored. Its subscribers may have missed messages."""
 
     def handle(self, node_id: NodeId, message: FromNode) -> None:
         """Handle a message from a node. Raises `MessageError` if the message is not allowed yet."""

@@ -307,6 +307,7 @@ class BusStatus:
         waits: Includes the shards without a primary only if this host `is_coordinator`.
         is_coordinator: None in release 0.6.0.
         unlinked: This host's nodes that are not connected to the bus.
+        pubsub_gaps: How often this bus has restored a lost pub/sub link to another host.
     """
 
     wire_name = "BusStatus"
@@ -322,6 +323,7 @@ class BusStatus:
     unready: tuple[UnreadyReplica, ...] = attrs.field(default=(), metadata={LATER: True})
     is_coordinator: bool | None = attrs.field(default=None, metadata={LATER: True})
     unlinked: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})
+    pubsub_gaps: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
     @property
     def failed_nodes(self) -> frozenset[NodeId]:

@@ -6,6 +6,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 import trio
 import trio.testing
 
@@ -157,4 +158,30 @@ async def test_idle_connection_is_probed_only_when_it_may_be_dead(
 
     await incoming.disconnect()
     assert outgoing.sent[3:] == [request]
+    nursery.cancel_scope.cancel()
+
+
+async def test_restored_link_is_logged_and_counted_once(
+    tmp_path: Path,
+    nursery: trio.Nursery,
+    autojump_clock: trio.testing.MockClock,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    first, second = FakePeerStream(), FakePeerStream()
+    attempts = iter([None, first, None, None, second])
+
+    async def call(host_id: str) -> Any:
+        if (stream := next(attempts)) is None:
+            raise ConnectionRefusedError
+        return stream
+
+    runner: Any = FakeRunner(OLD_NODE)
+    hub = PubSubHub(())
+    nursery.start_soon(PubSubBridge(hub, runner, tmp_path, call, random.Random(1)).run)
+    await trio.sleep(60)
+    assert (first.sent, hub.gap_count) == ([SubscriptionsRequest()], 0)
+    await first.disconnect()
+    await trio.sleep(60)
+    assert (second.sent, hub.gap_count) == ([SubscriptionsRequest()], 1)
+    assert "may have missed messages: the peer closed the connection" in caplog.text
     nursery.cancel_scope.cancel()
