@@ -206,6 +206,8 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     atexit.register(gc.freeze)
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    # A container starts with SIGTERM blocked: see `runtime.lifecycle.pid_1`.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
     _open_missing_streams()
     escape_standard_streams()
     try:

@@ -14,4 +14,5 @@ ENV PATH=/opt/pycluster/bin:$PATH
 USER 1000:1000
 WORKDIR /data
 HEALTHCHECK --start-period=60s CMD ["pycluster", "status"]
-ENTRYPOINT ["pycluster", "up", "--bind", "*"]
+# The kernel would discard an unblocked SIGTERM until PID 1 has installed its handler.
+ENTRYPOINT ["env", "--block-signal=TERM", "pycluster", "up", "--bind", "*"]

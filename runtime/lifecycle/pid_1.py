@@ -1,4 +1,9 @@
-"""Handles SIGTERM while PID 1 of a container starts. Without a handler, the kernel would discard it."""
+"""Handles SIGTERM while PID 1 of a container starts. Without a handler, the kernel would discard it.
+
+No handler exists while the interpreter starts, but a blocked signal stays pending. So the images, the chart
+and a restarting supervisor block SIGTERM before the exec, and `cli.main` unblocks it. An init process would
+instead let the signal kill a restarting supervisor, and with it the nodes.
+"""
 
 import os
 import signal

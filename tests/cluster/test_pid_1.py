@@ -1,6 +1,7 @@
 """The supervisor as PID 1 of a container."""
 
 import contextlib
+import json
 import os
 import resource
 import shutil
@@ -69,6 +70,17 @@ def test_early_sigterm_stops_pid_1_but_waits_for_a_handler_if_it_has_children(
     require_pid_namespaces()
     done = subprocess.run([*CONTAINER, sys.executable, "-c", EARLY_SIGTERM, *child], check=False)
     assert done.returncode == status
+
+
+@pytest.mark.parametrize("image", ["compose/Dockerfile", "image/Containerfile"])
+def test_sigterm_before_the_interpreter_starts_stops_the_container(image: str) -> None:
+    require_pid_namespaces()
+    text = (Path(__file__).parents[2] / "deploy" / image).read_text()
+    entry_point = json.loads(text.partition("ENTRYPOINT")[2])
+    wrapper = entry_point[: entry_point.index("pycluster")]
+    code = "import os, signal, sys; os.kill(os.getpid(), signal.SIGTERM); os.execv(sys.argv[1], sys.argv[1:])"
+    command = [*CONTAINER, *wrapper, sys.executable, "-c", code, *pycluster(), "--version"]
+    assert subprocess.run(command, check=False).returncode == 128 + signal.SIGTERM
 
 
 def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:

@@ -70,7 +70,15 @@ def main() -> None:
             args += ["--join", f"{member}:{BUS_PORT}"]
         else:
             args += ["--nodes", str(shards), *([] if replicas else ["--replicas", "0"]), *plain_port]
+    # The exec removes the handler, so PID 1 would lose a SIGTERM. Earlier releases do not unblock it.
+    if release_of(metadata.version("pycluster")) >= (0, 8):
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     os.execvp(args[0], args)
+
+
+def release_of(version: str) -> tuple[int, ...]:
+    """Return the major and minor number of a version."""
+    return tuple(map(int, version.split(".")[:2]))
 
 
 def set_aside_if_removed(directory: Path) -> None:
@@ -188,7 +196,7 @@ def budget_mib(limit_mib: int, nodes: int, version: str, *, evicts: bool) -> int
 
     Nodes that cannot evict keep the budget of release 0.6, because they may already hold that much data.
     """
-    release = tuple(map(int, version.split(".")[:2]))
+    release = release_of(version)
     if evicts and release >= (0, 7):
         from pycluster.supervisor.configuration.memory import SHARE_BYTES_MIN, recommended_budget_bytes
 

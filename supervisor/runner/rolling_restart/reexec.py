@@ -5,6 +5,7 @@ the bus keep running.
 """
 
 import os
+import signal
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -64,4 +65,9 @@ class ReexecCommand:
             environment[PYTHONPATH_ENV_VAR] = self.search_path
         sys.stdout.flush()
         sys.stderr.flush()
-        os.execve(words[0], words, environment)
+        # PID 1 would lose a SIGTERM until the replacement has a handler.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM] if os.getpid() == 1 else [])
+        try:
+            os.execve(words[0], words, environment)
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
