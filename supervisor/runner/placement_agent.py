@@ -14,6 +14,7 @@ from pycluster.cluster.placement.messages import (
 )
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.changes.checks.data_loss import describe_replica_overflow, predict_impact
+from pycluster.supervisor.changes.checks.ports import check_announced_port
 from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
@@ -95,6 +96,7 @@ def _plan_replica(tree: ProcessTree, plain_port: int) -> tuple[NodePlan, ...]:
         raise SupervisorError(f"the host does not serve port {plain_port}; open it there with `up`")
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
+    check_announced_port(config, after)
     try:
         check_maxmemory_shares(tree.directory, config, after)
     except InputError as exc:

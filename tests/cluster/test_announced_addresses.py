@@ -58,8 +58,16 @@ def test_commands_work_if_the_announced_addresses_are_unreachable(
     assert [command_line.succeed("cli", "GET", key).strip() for key in "ab"] == ["1", "2"]
 
 
-def test_one_announced_port_for_several_nodes_is_refused(command_line: CommandLine) -> None:
-    layout = ("--nodes", "2", "--replicas", "0", "--port", str(find_free_port_range(2)))
+@pytest.mark.parametrize("nodes", ["2", "2 --placement auto --bus-port {}", "1 --redis-port {}"])
+def test_one_announced_port_for_several_nodes_is_refused(command_line: CommandLine, nodes: str) -> None:
+    port = find_free_port_range(3)
+    layout = ("--nodes", *nodes.format(port).split(), "--replicas", "0", "--port", str(port + 1))
     done = command_line.run("up", "--detach", *layout, "--cluster-announce-port", str(free_port()))
     assert done.returncode == 2
     assert "2 nodes would announce the same port" in done.stderr
+
+
+def test_protected_mode_that_would_reject_the_supervisor_is_refused(command_line: CommandLine) -> None:
+    done = command_line.run("up", "--detach", "--bind", "192.0.2.1", "--protected-mode", "yes")
+    assert done.returncode == 2
+    assert "set a password with --requirepass-file" in done.stderr

@@ -8,7 +8,7 @@ from pycluster.supervisor.changes.checks.eviction_policies import (
     query_policies,
     replica_ports_needing_noeviction,
 )
-from pycluster.supervisor.changes.checks.ports import check_added_ports
+from pycluster.supervisor.changes.checks.ports import check_added_ports, check_announced_port
 from pycluster.supervisor.changes.checks.settings_validation import (
     check_maxmemory_shares,
     check_nodes,
@@ -67,6 +67,7 @@ def plan_replica(directory: ClusterDirectory, config: ClusterConfig, port: int) 
         raise InputError("the port has been closed")
     plans = AddNodesOptions(replica_of=primary_id).plan_nodes(config, cluster_map)
     after = config.with_nodes(plans)
+    check_announced_port(config, after)
     check_maxmemory_shares(directory, config, after)
     policies = query_policies(after, {port: cluster_map.addressed_member(primary_id)})
     if replica_ports_needing_noeviction(after, policies):
