@@ -3,6 +3,7 @@
 import socket
 from typing import TypeVar
 
+from pycluster.chaos.access import Access
 from pycluster.supervisor.monitoring.connections.exchange import (
     Exchange,
     log_in_blocking,
@@ -26,10 +27,14 @@ class IndeterminateError(Exception):
 
 
 class Connection:
-    """A socket that is opened on demand, and closed after any I/O error."""
+    """A socket that is opened on demand, and closed after any I/O error.
 
-    def __init__(self, target: Target, timeout_s: float) -> None:
-        self._target = target
+    With ``access``, it logs in as that user instead of using the target's secret.
+    """
+
+    def __init__(self, target: Target, timeout_s: float, access: Access | None = None) -> None:
+        self._access = access
+        self.target = target
         self._timeout_s = timeout_s
         self._socket: socket.socket | None = None
 
@@ -46,7 +51,7 @@ class Connection:
         """Run an exchange, connecting first if necessary."""
         try:
             if self._socket is None:
-                self._socket = self._target.connect()
+                self._socket = self.target.connect()
                 self._socket.settimeout(self._timeout_s)
                 self._prepare(self._socket)
         except OSError as exc:
@@ -73,26 +78,26 @@ class RespConnection(Connection):
         return self._run(request_replies(request, len(commands), bytes_max=REPLY_BYTES_MAX))
 
     def _prepare(self, connection: socket.socket) -> None:
-        log_in_blocking(connection, self._target.secret)
+        if self._access is None:
+            log_in_blocking(connection, self.target.secret)
+            return
+        request = pack_command(("AUTH", self._access.user, self._access.password))
+        [reply] = run_exchange_blocking(connection, request_replies(request, 1, bytes_max=REPLY_BYTES_MAX))
+        if reply != "OK":
+            raise ConnectionError(f"the login failed: {reply}")
 
 
 class MemcachedConnection(Connection):
-    """A connection that uses memcached's text protocol, for values without line breaks.
-
-    A ``login`` is a username and a password, separated by a space.
-    """
-
-    def __init__(self, target: Target, timeout_s: float, login: str = "") -> None:
-        super().__init__(target, timeout_s)
-        self._login = login.encode()
+    """A connection that uses memcached's text protocol, for values without line breaks."""
 
     def execute(self, *lines: str) -> list[str]:
         """Send one request and return the lines of its reply; raises as :meth:`RespConnection.execute`."""
         return self._run(_request_memcached_reply("".join(f"{line}\r\n" for line in lines).encode()))
 
     def _prepare(self, connection: socket.socket) -> None:
-        if self._login:
-            request = b"set login 0 0 %d\r\n%s\r\n" % (len(self._login), self._login)
+        if self._access is not None:
+            login = f"{self._access.user} {self._access.password}".encode()
+            request = b"set login 0 0 %d\r\n%s\r\n" % (len(login), login)
             if (reply := run_exchange_blocking(connection, _request_memcached_reply(request))) != ["STORED"]:
                 raise ConnectionError(f"the login failed: {reply[0]}")
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 import attrs
 import hiredis
 
+from pycluster.chaos.access import Access
 from pycluster.chaos.connections import (
     IndeterminateError,
     MemcachedConnection,
@@ -28,6 +29,7 @@ NOT_EXECUTED_ERROR_CODES = frozenset(
 """Errors after which clients may safely retry. A write that takes effect despite such an error is a
 violation.
 """
+CONFLICT = "another client has changed the key"
 SWAP_SCRIPT = """
 local before = redis.call('MGET', unpack(KEYS))
 for index, value in ipairs(ARGV) do redis.call('SET', KEYS[index], value) end
@@ -63,10 +65,12 @@ class DirectClient(ABC):
         self._recorder = recorder
 
     @staticmethod
-    def for_endpoint(endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> "DirectClient":
+    def for_endpoint(
+        endpoint: Endpoint, recorder: Recorder, timeout_s: float, access: Access | None
+    ) -> "DirectClient":
         """Create a client for the endpoint's protocol."""
         kind = MemcachedClient if endpoint.kind is PortKind.MEMCACHED else RespClient
-        return kind(endpoint, recorder, timeout_s)
+        return kind(endpoint, recorder, timeout_s, access)
 
     @abstractmethod
     def get(self, keys: Keys) -> Transaction | None:
@@ -124,9 +128,11 @@ class DirectClient(ABC):
 class RespClient(DirectClient):
     """A client of a cluster port, a plain port or a proxy port."""
 
-    def __init__(self, endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> None:
+    def __init__(
+        self, endpoint: Endpoint, recorder: Recorder, timeout_s: float, access: Access | None
+    ) -> None:
         super().__init__(endpoint, recorder)
-        self._connection = RespConnection(endpoint.target, timeout_s)
+        self._connection = RespConnection(endpoint.target, timeout_s, access)
 
     def get(self, keys: Keys) -> Transaction | None:
         return self._run_and_record(
@@ -202,7 +208,7 @@ class RespClient(DirectClient):
         commands = [*(("GET", key) for key in keys), *(("SET", *item) for item in writes.items())]
         replies = self._call(("MULTI",), *commands, ("EXEC",))
         if replies is None:
-            raise NotExecutedError("a watched key has changed")
+            raise NotExecutedError(CONFLICT)
         if not isinstance(replies, list) or replies[len(keys) :] != ["OK"] * len(writes):
             raise self._malformed_reply_error(replies)
         return self._parse_items(keys, replies[: len(keys)])
@@ -230,9 +236,11 @@ class RespClient(DirectClient):
 class MemcachedClient(DirectClient):
     """A client of a memcached port."""
 
-    def __init__(self, endpoint: Endpoint, recorder: Recorder, timeout_s: float) -> None:
+    def __init__(
+        self, endpoint: Endpoint, recorder: Recorder, timeout_s: float, access: Access | None
+    ) -> None:
         super().__init__(endpoint, recorder)
-        self._connection = MemcachedConnection(endpoint.target, timeout_s)
+        self._connection = MemcachedConnection(endpoint.target, timeout_s, access)
         self._cas_token = ""
 
     def get(self, keys: Keys) -> Transaction | None:
@@ -279,7 +287,7 @@ class MemcachedClient(DirectClient):
                 case ["STORED"]:
                     return condition
                 case ["EXISTS" | "NOT_FOUND" | "NOT_STORED" as refusal] if condition:
-                    raise NotExecutedError(refusal)
+                    raise NotExecutedError(f"{CONFLICT}: {refusal}")
                 case lines:
                     raise self._malformed_reply_error(lines)
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial
 
+from pycluster.chaos.access import Access
 from pycluster.chaos.direct_clients import DirectClient, Keys, Recorder
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.scenarios import keys_in_slot_ranges
@@ -40,9 +41,13 @@ class DirectWorkload:
         topology: The cluster's endpoints and cluster map.
         seed: Determines the operations, but not their timing.
         warn: Called with a message for each port that cannot be checked.
+        access: The user of the clients. By default, they use the cluster's secret where a port accepts it.
     """
 
-    def __init__(self, topology: Topology, seed: int, warn: Callable[[str], None]) -> None:
+    def __init__(
+        self, topology: Topology, seed: int, warn: Callable[[str], None], access: Access | None = None
+    ) -> None:
+        self._access = access
         self._topology = topology
         self._seed = seed
         self._recorder = Recorder()
@@ -61,7 +66,7 @@ class DirectWorkload:
 
     def new_client(self, endpoint: Endpoint, timeout_s: float = OPERATION_TIMEOUT_S) -> DirectClient:
         """Create a client that records into this history."""
-        return DirectClient.for_endpoint(endpoint, self._recorder, timeout_s)
+        return DirectClient.for_endpoint(endpoint, self._recorder, timeout_s, self._access)
 
     def new_key_group(self, shard: ShardRecord, tag_index: int = 0) -> Keys:
         """Return unused keys in one slot of ``shard``. Groups with the same ``tag_index`` share that slot."""

@@ -1,16 +1,28 @@
 """Faults of entire hosts and of the network links between them."""
 
 import random
+import shutil
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 
+from pycluster.chaos.boot_faults import CLOCK_OFFSETS_S, COMPILER, missing_address, wrong_clock
 from pycluster.chaos.hosts import Host, HostCluster
+from pycluster.chaos.scenarios import SkippedError
 from pycluster.chaos.timeline import Event, FaultInjector
 
 FAULT_KINDS = (
     *("cut-off", "mute", "deafen", "split", "delay", "freeze", "kill-host"),
-    *("latency", "packet-loss", "blackout", "cut-link", "reboot", "reboot-late-network"),
+    *(
+        "latency",
+        "packet-loss",
+        "blackout",
+        "cut-link",
+        "reboot",
+        "reboot-late-network",
+        "reboot-wrong-clock",
+    ),
 )
 FAULT_S_MIN, FAULT_S_MAX = 0.2, 5.0
 """Fault durations range from a blip that should go unnoticed to more than the node timeout plus a lease."""
@@ -45,8 +57,14 @@ class HostFaults(FaultInjector):
             self.record(f"host {host.name} reboots")
             self._cluster.reboot([host])
         elif name == "reboot-late-network":
-            self.record(f"host {host.name} reboots, and has no network for {seconds:.1f} s")
-            self._cluster.reboot([host], network_delay_s=seconds)
+            self.record(f"host {host.name} reboots, and has no address at first")
+            self._cluster.reboot([host], fault=missing_address, fault_s=seconds)
+        elif name == "reboot-wrong-clock":
+            if shutil.which(COMPILER) is None:
+                raise SkippedError(f"it needs the `{COMPILER}` command")
+            direction, offset_s = self._rng.choice([*CLOCK_OFFSETS_S.items()])
+            self.record(f"host {host.name} reboots, and its wall clock is {direction} at first")
+            self._cluster.reboot([host], fault=partial(wrong_clock, offset_s=offset_s), fault_s=seconds)
         else:
             self._inject_for(seconds, name, host)
 

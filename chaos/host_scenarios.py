@@ -209,7 +209,7 @@ SCENARIOS: Mapping[str, Callable[[HostScenarioContext], None]] = {
 
 def client_namespaces(scenario: str | None, cluster: HostCluster) -> tuple[NamespaceContext, ...]:
     """Return where a scenario's clients run: outside the hosts, unless it also needs clients on the hosts."""
-    if scenario not in (None, clients_on_both_sides.__name__):
+    if scenario != clients_on_both_sides.__name__:
         return (cluster.outside.in_namespace,)
     return tuple(machine.in_namespace for machine in cluster.lan.machines)
 

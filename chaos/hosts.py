@@ -5,7 +5,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import Self
@@ -28,6 +28,8 @@ from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.processes.lifeline import last_error_line
 
 PORT, BUS_PORT = 7000, 17000
+FAULTY_START_S = 15.0
+"""How long a reboot waits for a start that its fault may be blocking."""
 SHARDS = 2
 """Every host runs a node of each shard, and the two primaries are on different hosts."""
 
@@ -73,8 +75,11 @@ class Host:
             StartError: The host failed to start. The message gives the reason.
         """
         address_options = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
+        self._launch(*address_options, *options)
+
+    def _launch(self, *options: str) -> None:
         with self.machine.in_namespace():
-            self._supervisor.start(*address_options, *options)
+            self._supervisor.start(*options)
 
     def join(self, other: "Host", *options: str) -> None:
         """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
@@ -97,6 +102,10 @@ class Host:
             self.disk.lose_unsynced_data()
         self._supervisor.command_prefix = self.machine.reboot(self.directory.path.parent)
 
+    def preload(self, library: Path) -> None:
+        """Load a shared library into the host's new processes, until the next power cut."""
+        self._supervisor.command_prefix += ("env", f"LD_PRELOAD={library}")
+
     def frozen(self) -> AbstractContextManager[None]:
         """Pause all of the host's processes during the block, simulating a paused virtual machine."""
         return paused(*self.machine.processes())
@@ -113,6 +122,9 @@ class Host:
         except SupervisorError as exc:
             return f"host {self.name}: {exc}"
         return describe_unhealthy(nodes, lambda node: f"{self.name}:{node.port}")
+
+
+BootFault = Callable[[Host], AbstractContextManager[None]]
 
 
 class HostCluster:
@@ -188,23 +200,37 @@ class HostCluster:
         """The newest cluster map that any host has persisted."""
         return max((host.cluster_map for host in self.hosts), key=lambda each: each.version)
 
-    def reboot(self, hosts: Sequence[Host], *, network_delay_s: float = 0.0) -> None:
-        """Cut the power of ``hosts`` at once, and start them ``network_delay_s`` before their network works.
+    def reboot(
+        self, hosts: Sequence[Host], *options: str, fault: BootFault | None = None, fault_s: float = 0.0
+    ) -> None:
+        """Cut the power of ``hosts`` at once, and start them with ``options``.
+
+        A ``fault`` affects their start and the following ``fault_s``. A host that fails to start during the
+        fault is started again afterwards, as by its systemd unit.
 
         Raises:
             StartError: A host failed to start.
         """
         machines = [host.machine for host in hosts]
         others = [each for each in self.lan.machines if each not in machines]
-        # The partition also drops the TCP resets, which a machine without power would not send.
-        with ThreadPoolExecutor(len(hosts)) as threads, self.lan.partition(machines, others):
-            with paused(*(process for each in machines for process in each.processes())):
-                for host in hosts:
-                    host.power_cut()
-            starts = [threads.submit(host.start) for host in hosts]
-            time.sleep(network_delay_s)
-        for start in starts:
-            start.result()
+        processes = [process for each in machines for process in each.processes()]
+        with ThreadPoolExecutor(len(hosts)) as threads, ExitStack() as faults:
+            # A machine without power sends no TCP resets.
+            with self.lan.drop_packets(others, machines):
+                with self.lan.drop_packets(machines, others), paused(*processes):
+                    for host in hosts:
+                        host.power_cut()
+                if fault is not None:
+                    for host in hosts:
+                        faults.enter_context(fault(host))
+            starts = [threads.submit(host.start, *options) for host in hosts]
+            wait(starts, FAULTY_START_S)
+            time.sleep(fault_s)
+        for host, start in zip(hosts, starts, strict=True):
+            if fault is not None and isinstance(start.exception(), StartError):
+                host.start(*options)
+            else:
+                start.result()
 
     def spread_primaries(self) -> None:
         """Rebalance the cluster so that each shard has its share of the slots and a primary on a different

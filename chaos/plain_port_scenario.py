@@ -2,12 +2,17 @@
 address.
 """
 
+from contextlib import closing
+
 import hiredis
 
+from pycluster.chaos.access import APPLICATION_USER, Access
+from pycluster.chaos.connections import IndeterminateError, NotExecutedError, RespConnection
 from pycluster.chaos.hosts import Host
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, Target
 
 PLAIN_PORT = 6379
 KEY = "chaos:plain"
@@ -30,10 +35,13 @@ def increment_via(host: Host, previous: int) -> int:
         UnexpectedBehaviorError: An acknowledged increment was lost, or none succeeded within
             ``RECOVERY_TIMEOUT_S``.
     """
+    target = Target.for_node(open_cluster(host.directory.path)[1], host.name, PLAIN_PORT)
+    access = Access(APPLICATION_USER, host.directory.path)
     for _ in poll(RECOVERY_TIMEOUT_S, 0):
         try:
-            [reply] = execute(Target.from_bind(host.name, PLAIN_PORT), [("INCR", KEY)])
-        except OSError:
+            with closing(RespConnection(target, PROBE_TIMEOUT_S, access)) as connection:
+                [reply] = connection.execute(("INCR", KEY))
+        except (NotExecutedError, IndeterminateError):
             continue
         if isinstance(reply, int):
             if reply <= previous:

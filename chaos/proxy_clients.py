@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import Any
 
+from pycluster.chaos.access import Access
 from pycluster.chaos.topology import Endpoint
 from pycluster.client import Cluster, ClusterError
 from pycluster.supervisor.errors import InputError
@@ -19,7 +20,9 @@ CLIENT_SETTINGS: dict[str, Any] = {
 }
 
 
-def proxy_client_factory(endpoints: Sequence[Endpoint]) -> Callable[[], Cluster[str]]:
+def proxy_client_factory(
+    endpoints: Sequence[Endpoint], access: Access | None = None
+) -> Callable[[], Cluster[str]]:
     """Return a factory that assigns its clients to the proxy ports round-robin.
 
     Raises:
@@ -31,6 +34,8 @@ def proxy_client_factory(endpoints: Sequence[Endpoint]) -> Callable[[], Cluster[
 
     def connect() -> Cluster[str]:
         target = next(targets)
+        if access is not None:
+            return Cluster(target.host, target.port, **access.client_options, **CLIENT_SETTINGS)
         context = None if target.tls is None else target.tls.context(server_side=False)
         return Cluster(target.host, target.port, ssl_context=context, **CLIENT_SETTINGS)
 
@@ -38,5 +43,6 @@ def proxy_client_factory(endpoints: Sequence[Endpoint]) -> Callable[[], Cluster[
         with closing(connect()) as client:
             client.ping()
     except ClusterError as exc:
-        raise InputError(f"--proxy cannot connect as the default user without a password: {exc}") from exc
+        user = access.user if access else "the default user without a password"
+        raise InputError(f"--proxy cannot connect as {user}: {exc}") from exc
     return connect

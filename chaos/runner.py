@@ -11,6 +11,7 @@ from typing import TypeVar
 import attrs
 
 from pycluster.chaos import host_scenarios, partitions, scenarios, stale_reads
+from pycluster.chaos.access import APPLICATION_USER, SECURITY_OPTIONS, Access
 from pycluster.chaos.direct_workload import DirectWorkload
 from pycluster.chaos.faults import ProcessFaults
 from pycluster.chaos.host_faults import HostFaults
@@ -91,7 +92,7 @@ def run_on_hosts(
         RecoveryTimeoutError, UnexpectedBehaviorError: The cluster did not behave as expected.
     """
     plan = _drop_probes_if_eventual(plan, scenario)
-    options = ["--consistency", "acknowledged" if plan.acknowledged else "eventual"]
+    options = [*SECURITY_OPTIONS, "--consistency", "acknowledged" if plan.acknowledged else "eventual"]
     if plan.acknowledged and (scenario is None or scenario in HOST_PROBE_SCENARIOS):
         options += ["--plain-port", str(PLAIN_PORT), "--memcached-port", f"{MEMCACHED_PORT}={PLAIN_PORT}/0"]
         if plan.proxy:
@@ -101,19 +102,20 @@ def run_on_hosts(
         options += ["--proxy-port", str(PROXY_PORT)]
     with interrupt_on_signals(), HostCluster(count, options) as cluster:
         plan = attrs.evolve(plan, namespaces=client_namespaces(scenario, cluster))
-        connect = client_factory(cluster.addresses)
+        access = Access(APPLICATION_USER, cluster.hosts[0].directory.path)
+        connect = client_factory(cluster.addresses, **access.client_options)
         faults = HostFaults(cluster, plan.seed, on_event)
         faults.record(f"{count} hosts are serving", is_fault=False)
         context = HostScenarioContext(cluster=cluster, faults=faults, connect=connect)
         actions = _bind(host_scenarios.SCENARIOS, context)
         topology = Topology([host.directory for host in cluster.hosts])
         if plan.proxy:
-            connect = proxy_client_factory(topology.sharded_proxy_endpoints())
+            connect = proxy_client_factory(topology.sharded_proxy_endpoints(), access)
         if not plan.acknowledged:
             return run(plan, scenario, faults, connect, actions)
         probe_context = PartitionContext(
             topology=topology,
-            workload=_direct_workload(topology, plan, faults),
+            workload=_direct_workload(topology, plan, faults, access),
             timeline=faults,
             rng=random.Random(plan.seed),
             cluster=cluster,
@@ -138,8 +140,10 @@ def _drop_probes_if_eventual(plan: RunOptions, scenario: str | None) -> RunOptio
     return attrs.evolve(plan, kinds=kinds)
 
 
-def _direct_workload(topology: Topology, plan: RunOptions, timeline: FaultInjector) -> DirectWorkload:
-    return DirectWorkload(topology, plan.seed, partial(timeline.record, is_fault=False))
+def _direct_workload(
+    topology: Topology, plan: RunOptions, timeline: FaultInjector, access: Access | None = None
+) -> DirectWorkload:
+    return DirectWorkload(topology, plan.seed, partial(timeline.record, is_fault=False), access)
 
 
 def _bind(actions: Mapping[str, Callable[[ContextT], None]], context: ContextT) -> Actions:

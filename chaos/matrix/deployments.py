@@ -15,17 +15,19 @@ import attrs
 import psutil
 
 from pycluster.chaos import planned_steps
+from pycluster.chaos.access import APPLICATION_USER, SECURITY_OPTIONS, Access
 from pycluster.chaos.boot import record_holder
+from pycluster.chaos.boot_faults import COMPILER
+from pycluster.chaos.container import CACHE_PORT, FIREWALL, REDIS_PORT, Container, running_container
 from pycluster.chaos.disks import DiskImage, private_tmpfs
 from pycluster.chaos.faults import describe_unhealthy
 from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
-from pycluster.chaos.matrix.access import APPLICATION_USER, SECURITY_OPTIONS, Access
 from pycluster.chaos.matrix.database import SourceDatabase, postgres_problem
-from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, KEYSPACES, Port
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.supervisors import Supervisor
 from pycluster.chaos.timeline import RecoveryTimeoutError, wait_for_health
-from pycluster.chaos.topology import PortKind, Topology
+from pycluster.chaos.topology import Endpoint, PortKind, Topology
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
@@ -36,6 +38,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.connections.probe import Target
 from pycluster.supervisor.processes.lifeline import last_error_line
 
 COMPRESSED_MAXMEMORY_BYTES = 4 << 20
@@ -43,8 +46,12 @@ FULL_MAXMEMORY_BYTES = 256 << 20
 """A snapshot buffers up to 16 MiB on a slow machine, which must be well below a tenth of this."""
 FULL_BACKLOG_BYTES = 1 << 20
 SHIFT_MAXMEMORY_BYTES = 48 << 20
+CONNECT_TIMEOUT_S = 5.0
+"""Longer than the client's default, because the TLS handshakes of all cells compete for one GIL."""
 COMMAND_TIMEOUT_S = 180
 PLAN_TIMEOUT_S = 180
+OPTIONAL_PROGRAMS = (COMPILER, FIREWALL)
+PUBLISHED_PORTS = {Port.REDIS: REDIS_PORT, Port.CACHE: CACHE_PORT}
 PROTECTED_PREFIX = "kept:"
 """Keys with this prefix are exempt from eviction."""
 
@@ -73,6 +80,7 @@ class Profile:
         file_system: The type of each host's `DiskImage`, which replaces the tmpfs.
         is_secured: Whether a multi-host cluster gets `SECURITY_OPTIONS`.
         is_full_cache: Whether the shards are filled before each event, and their peak memory is checked.
+        is_container: Whether the cluster is the Compose file's service, to which only ``options`` applies.
     """
 
     options: tuple[str, ...]
@@ -84,6 +92,7 @@ class Profile:
     file_system: str = ""
     is_secured: bool = True
     is_full_cache: bool = False
+    is_container: bool = False
 
     def compressed(self) -> "Profile":
         """Return this profile as a small cache with value compression. Its files hold uncompressed values."""
@@ -136,6 +145,7 @@ failovers on a busy machine, and is also how long a failover waits for a crashed
 """
 SNAPSHOTS = Profile(options=("--save", "3600 1", "--cluster-node-timeout", "5000"))
 """Asynchronous replication with snapshots as the only files. The node timeout outlasts a replica's stall."""
+COMPOSE = Profile(options=(), is_container=True)
 LOSSY = Profile(options=())
 """The defaults: asynchronous replication without persistence, so a failover loses writes."""
 
@@ -150,6 +160,7 @@ class Capabilities:
     no_django: str = ""
     no_storage: str = ""
     no_images: str = ""
+    missing_programs: tuple[str, ...] = ()
 
 
 def probe_capabilities(*, single_host: bool) -> Capabilities:
@@ -171,6 +182,7 @@ def probe_capabilities(*, single_host: bool) -> Capabilities:
         no_django="" if find_spec("django") else "needs Django: run `pip install django`",
         no_storage=_storage_problem(),
         no_images=no_disks or _image_problem(),
+        missing_programs=tuple(each for each in OPTIONAL_PROGRAMS if shutil.which(each) is None),
     )
 
 
@@ -190,6 +202,8 @@ def _storage_problem() -> str:
 class Deployment(ABC):
     """A running cluster with every kind of port."""
 
+    keyspaces: Sequence[Port] = tuple(KEYSPACES)
+    """One port of each keyspace."""
     profile: Profile
     """Set by the runner."""
     database: SourceDatabase
@@ -256,6 +270,17 @@ class Deployment(ABC):
         """Return the address to which clients of ``port`` connect first."""
         return self._addresses[1 if port is Port.RELAY else 0], self._base_port + _PORT_OFFSETS.get(port, 0)
 
+    def endpoints(self, port: Port) -> list[Endpoint]:
+        """Return the addresses of ``port`` on all hosts."""
+        endpoints = self.topology.endpoints()
+        if port in CLUSTER_PORTS:
+            return [each for each in endpoints if each.kind is PortKind.CLUSTER]
+        return [each for each in endpoints if each.target.port == self.address(port)[1]]
+
+    def node_network(self) -> AbstractContextManager[None]:
+        """Move this thread to a network from which the addresses of `topology` are reachable."""
+        return nullcontext()
+
     @property
     def spare_port(self) -> int:
         """A port number that is free on every host."""
@@ -271,6 +296,7 @@ class Deployment(ABC):
         default_host, number = self.address(port)
         if access := self.admin if as_admin else self.application:
             settings |= access.client_options
+        settings.setdefault("connect_timeout_s", CONNECT_TIMEOUT_S)
         settings |= {"unix_sockets": port is Port.UNIX}
         if port in CLUSTER_PORTS:
             settings["seeds"] = self.seeds
@@ -391,16 +417,54 @@ class SingleHost(Deployment):
         return self._supervisor.start_command(*args)
 
     def health_problems(self) -> str:
-        try:
-            nodes = control.request_report(self.directories[0].control_socket).nodes
-        except SupervisorError as exc:
-            return str(exc)
-        lagging = [
-            each.display_name for each in self.topology.cluster_map.shards if len(each.in_sync_set) < 2
-        ]
-        return describe_unhealthy(nodes, lambda node: node.name) or ", ".join(
-            f"a replica of slots {name} is not in sync" for name in lagging
-        )
+        return _single_host_problems(self, replicas=2)
+
+
+class ComposeService(Deployment):
+    """The Compose file's container. Clients reach only its published ports."""
+
+    keyspaces = tuple(PUBLISHED_PORTS)
+
+    def __init__(self, container: Container) -> None:
+        self.container = container
+        super().__init__([container.directory], [container.outside.address], PORT)
+
+    def start_supervisor(self) -> None:
+        self.container.start()
+
+    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+        return self.container.start_command(*args)
+
+    def health_problems(self) -> str:
+        return _single_host_problems(self, replicas=1)
+
+    def address(self, port: Port) -> tuple[str, int]:
+        return self.container.outside.address, PUBLISHED_PORTS[port]
+
+    def endpoints(self, port: Port) -> list[Endpoint]:
+        return [Endpoint(PortKind.PROXY, Target(*self.address(port)))]
+
+    def node_network(self) -> AbstractContextManager[None]:
+        return self.container.machine.in_namespace()
+
+    def fail_back(self) -> str:
+        """Keep the current primaries, because no event depends on their position."""
+        return ""
+
+
+def _single_host_problems(deployment: Deployment, *, replicas: int) -> str:
+    try:
+        nodes = control.request_report(deployment.directories[0].control_socket).nodes
+    except SupervisorError as exc:
+        return str(exc)
+    lagging = [
+        each.display_name
+        for each in deployment.topology.cluster_map.shards
+        if len(each.in_sync_set) < replicas
+    ]
+    return describe_unhealthy(nodes, lambda node: node.name) or ", ".join(
+        f"a replica of slots {name} is not in sync" for name in lagging
+    )
 
 
 @contextmanager
@@ -414,6 +478,10 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
             return nullcontext()
         return private_tmpfs(path, profile.disk_mb)
 
+    if profile.is_container:
+        with running_container(profile.options) as container:
+            yield ComposeService(container)
+        return
     options = [*(SECURITY_OPTIONS if profile.is_secured else ()), *_up_options(profile, PORT)]
     if profile.zones:
         # A joining host inherits every port but the metrics port.

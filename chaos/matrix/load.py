@@ -21,10 +21,23 @@ from pycluster.runtime.polling import poll
 
 PROGRESS_TIMEOUT_S = 60.0
 RETRY_INTERVAL_S = 0.2
-YIELD_AFTER_S = 5.0
-"""After this wait for progress, only the stalled cells run. All cells share one interpreter, which on a busy
-machine can delay a TLS handshake beyond the time that a cache allows for it.
-"""
+STEP_INTERVAL_S, BACKOFF_FACTOR, BACKOFF_MAX_S = 0.002, 4, 0.1
+
+_ADMISSION_LOCK = threading.Lock()
+_FIRST_ATTEMPTS = threading.Semaphore(12)
+"""Limits the concurrent preparations and final checks, which open most of the connections."""
+
+
+def _wait_for_admission() -> None:
+    """Admit one step at a time, and back off in proportion to this thread's wait for the GIL and a CPU.
+
+    All cells share one interpreter, and TLS releases the GIL several times per request. Without backpressure,
+    the runner's own checks take minutes, and clients time out and add handshakes to the overload.
+    """
+    with _ADMISSION_LOCK:
+        due = time.monotonic() + STEP_INTERVAL_S
+        time.sleep(STEP_INTERVAL_S)
+        time.sleep(min(BACKOFF_FACTOR * max(time.monotonic() - due, 0), BACKOFF_MAX_S))
 
 
 @attrs.define
@@ -116,9 +129,11 @@ class CellRun:
 
     def _repeat(self, step: Callable[[], None], loop: _Loop, may_run: threading.Event) -> None:
         while not self._stop.is_set():
+            if may_run.is_set() and not self.is_yielding:
+                _wait_for_admission()
             with loop.lock:
                 begin = time.monotonic()
-                is_due = may_run.is_set() and not self.is_yielding
+                is_due = may_run.is_set() and not self.is_yielding and not self._stop.is_set()
                 if is_due and self._attempt(step):
                     loop.steps, loop.succeeded_since = loop.steps + 1, begin
                 elif is_due and may_run.is_set():
@@ -127,9 +142,13 @@ class CellRun:
             loop.wake.clear()
 
     def _retry(self, action: Callable[[], None]) -> bool:
+        with _FIRST_ATTEMPTS:
+            if not (self.is_decided or self._abort.is_set()) and self._attempt(action):
+                return True
         for _ in poll(PROGRESS_TIMEOUT_S, RETRY_INTERVAL_S):
             if self.is_decided or self._abort.is_set():
                 break
+            _wait_for_admission()
             if self._attempt(action):
                 return True
         return False
@@ -186,7 +205,7 @@ class Load:
             if not stalled:
                 break
             for run in self.runs:
-                run.is_yielding = run not in stalled and time.monotonic() - begin >= YIELD_AFTER_S
+                run.is_yielding = run not in stalled
         for run in self.runs:
             run.is_yielding = False
         for run in stalled:
@@ -217,6 +236,7 @@ class Load:
 
     def verify(self, circumstances: Circumstances) -> None:
         """Stop all workloads, and check their final states."""
+        self._may_run.clear()
         self._for_each(lambda run: run.verify(circumstances))
 
     def decide(self, status: Status, reason: str) -> None:
@@ -233,6 +253,7 @@ class Load:
         # An interrupt must not wait for the retries, which end only when the load is closed.
         threads = ThreadPoolExecutor(len(self.runs))
         try:
-            list(threads.map(action, self.runs))
+            # The last workloads start child processes, which takes the longest.
+            list(threads.map(action, reversed(self.runs)))
         finally:
             threads.shutdown(wait=False)

@@ -2,6 +2,7 @@
 
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from pycluster.chaos.matrix.cells import Cell, Result, Status
@@ -12,8 +13,9 @@ from pycluster.chaos.matrix.events.base import Event, NotCarriedOutError, Stage
 from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.load import CellRun, Load
 from pycluster.chaos.matrix.peak_memory import watch_memory
-from pycluster.chaos.matrix.ports import KEYSPACES, Port
+from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.processes import recovery_problems
+from pycluster.chaos.matrix.report import describe_problems
 from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.matrix.workloads.base import EXPLICIT_ERRORS, Circumstances
@@ -57,13 +59,17 @@ def run_matrix(
                 results |= load.results
                 if logs is not None and any(results[cell].status is not Status.PASSED for cell in runnable):
                     deployment.copy_logs(logs / name)
+                    problems = "".join(f"{line}\n" for line in describe_problems(results))
+                    (logs / name / "problems.txt").write_text(problems, encoding="utf-8")
             yield name, results
 
 
 def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
     """Return the result of a cell that does not run, or None."""
     event, workload = EVENTS[cell.event], WORKLOADS[cell.workload]
-    if cell.port not in workload.ports & event.ports or cell.event not in (workload.events or EVENTS):
+    if cell.port not in workload.ports & event.ports:
+        return Result(Status.NOT_APPLICABLE)
+    if workload.events and not any(fnmatchcase(cell.event, each) for each in workload.events):
         return Result(Status.NOT_APPLICABLE)
     if cell.workload not in (event.workloads or WORKLOADS):
         return Result(Status.NOT_APPLICABLE)
@@ -75,6 +81,8 @@ def exclusion(cell: Cell, capabilities: Capabilities) -> Result | None:
         return Result(Status.SKIPPED, capabilities.no_django)
     if capabilities.no_hosts and (event.needs_hosts or cell.port is Port.RELAY):
         return Result(Status.SKIPPED, capabilities.no_hosts)
+    if event.program in capabilities.missing_programs:
+        return Result(Status.SKIPPED, f"needs the `{event.program}` command")
     if capabilities.no_disks and event.needs_disks:
         return Result(Status.SKIPPED, capabilities.no_disks)
     if capabilities.no_images and event.profile.file_system:
@@ -91,7 +99,7 @@ def _run_event(event: Event, stage: Stage) -> bool:
         try:
             _wait_for_recovery(deployment)
             _fail_back(deployment)
-            for keyspace in KEYSPACES:
+            for keyspace in deployment.keyspaces:
                 stage.flush(keyspace)
         except (RecoveryTimeoutError, ClusterError) as exc:
             load.decide(Status.INCONCLUSIVE, f"the cluster was not ready: {exc}")
@@ -142,7 +150,7 @@ def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
 
 def _compare_replicas(stage: Stage) -> None:
     # The workloads' threads would compete for the GIL, and their writes would add to the peak memory.
-    with stage.load.paused():
+    with stage.load.paused(), stage.deployment.node_network():
         compare_cluster(stage.deployment.topology)
 
 

@@ -7,10 +7,11 @@ primary pauses writes, expiry and eviction only until all snapshots have started
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import IO
 
+from pycluster.chaos.connections import IndeterminateError, NotExecutedError, RespConnection
 from pycluster.chaos.replicas.contents import Contents, describe_differences, read_contents
 from pycluster.chaos.replicas.rdb_reader import SnapshotFormatError
 from pycluster.chaos.topology import Topology
@@ -19,7 +20,7 @@ from pycluster.client.options import ClientOptions
 from pycluster.runtime.member_login import INTERNAL_USER
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll, retry_on
-from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.supervisor.monitoring.connections.probe import Target
 from pycluster.transfer.backup.snapshot_link import SnapshotLink
 from pycluster.transfer.errors import SourceError
 
@@ -66,14 +67,20 @@ def compare_shard(find_nodes: Callable[[], Sequence[Target]], timeout_s: float =
         ReplicaDiffersError: The data differs.
         NotComparedError: The nodes sent no readable snapshots of one position within ``timeout_s``.
     """
+
+    def attempt() -> int:
+        with ExitStack() as stack:
+            nodes = (RespConnection(each, PAUSE_TIMEOUT_S) for each in find_nodes())
+            return _compare(*(stack.enter_context(closing(each)) for each in nodes))
+
     transient = (NotComparedError, SourceError)
     try:
-        return retry_on(transient, lambda: _compare(*find_nodes()), timeout_s, RETRY_INTERVAL_S)
+        return retry_on(transient, attempt, timeout_s, RETRY_INTERVAL_S)
     except (*transient, SnapshotFormatError) as exc:
         raise NotComparedError(f"the replicas could not be compared: {exc}") from exc
 
 
-def _compare(primary: Target, *replicas: Target) -> int:
+def _compare(primary: RespConnection, *replicas: RespConnection) -> int:
     if not replicas:
         return 0
     # Do not pause the primary while a replica is down or syncing.
@@ -93,7 +100,9 @@ def _compare(primary: Target, *replicas: Target) -> int:
     return len(expected) * len(replicas)
 
 
-def _download_snapshots(primary: Target, replicas: Sequence[Target], files: Sequence[IO[bytes]]) -> int:
+def _download_snapshots(
+    primary: RespConnection, replicas: Sequence[RespConnection], files: Sequence[IO[bytes]]
+) -> int:
     """Write a snapshot of each node to its file, and return their common offset."""
     # Each link has a thread, because a node drops a link that is not read.
     with ExitStack() as stack, ThreadPoolExecutor(len(files)) as threads:
@@ -114,7 +123,7 @@ def _download_snapshots(primary: Target, replicas: Sequence[Target], files: Sequ
     return links[0].position.offset
 
 
-def _lag_bytes(primary: Target, replica: Target) -> int:
+def _lag_bytes(primary: RespConnection, replica: RespConnection) -> int:
     """Return the replica's lag. Raises `NotComparedError` unless it follows the primary's history."""
     source, follower = (parse_info_fields(_send(each, "INFO", "replication")) for each in (primary, replica))
     if follower.get("master_link_status") != "up" or follower["master_replid"] != source["master_replid"]:
@@ -123,7 +132,7 @@ def _lag_bytes(primary: Target, replica: Target) -> int:
 
 
 @contextmanager
-def _paused_writes(primary: Target) -> Iterator[None]:
+def _paused_writes(primary: RespConnection) -> Iterator[None]:
     _send(primary, "CLIENT", "PAUSE", str(1_000 * PAUSE_TIMEOUT_S), "WRITE")
     try:
         yield
@@ -131,21 +140,21 @@ def _paused_writes(primary: Target) -> Iterator[None]:
         _send(primary, "CLIENT", "UNPAUSE")
 
 
-def _send(node: Target, *args: str) -> str:
+def _send(node: RespConnection, *args: str) -> str:
     try:
-        [reply] = execute(node, [args], timeout_s=PAUSE_TIMEOUT_S)
-    except OSError as exc:
+        [reply] = node.execute(args)
+    except (NotExecutedError, IndeterminateError) as exc:
         reply = exc
     if not isinstance(reply, str):
         raise NotComparedError(f"{' '.join(args)} failed at {_address(node)}: {reply}")
     return reply
 
 
-def _connect(node: Target) -> SnapshotLink:
+def _connect(node: RespConnection) -> SnapshotLink:
     options = ClientOptions(
-        username=INTERNAL_USER if node.secret else None,
-        password=node.secret or None,
-        ssl_context=node.tls.context(server_side=False) if node.tls else None,
+        username=INTERNAL_USER if node.target.secret else None,
+        password=node.target.secret or None,
+        ssl_context=node.target.tls.context(server_side=False) if node.target.tls else None,
     )
     return SnapshotLink(_address(node), options)
 
@@ -155,5 +164,5 @@ def _read(file: IO[bytes]) -> Contents:
     return read_contents(file)
 
 
-def _address(node: Target) -> Address:
-    return Address(node.host, node.port)
+def _address(node: RespConnection) -> Address:
+    return Address(node.target.host, node.target.port)

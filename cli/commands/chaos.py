@@ -12,6 +12,7 @@ from click.core import ParameterSource
 
 from pycluster.chaos import faults as process_faults
 from pycluster.chaos import host_faults, host_scenarios, scenarios, stale_reads
+from pycluster.chaos.access import HOSTS_MAX
 from pycluster.chaos.counterexample import format_counterexample
 from pycluster.chaos.exactly_once import ExactlyOnceReport
 from pycluster.chaos.history import INDETERMINATE_END_TIME, write_history
@@ -41,7 +42,7 @@ MATRIX_OPTIONS = frozenset({"workloads", "ports", "events", "sample", "cell", "s
 @directory_option
 @click.option(
     "--hosts",
-    type=click.IntRange(3, 9),
+    type=click.IntRange(3, HOSTS_MAX),
     help="Create a temporary cluster of this many hosts in network namespaces; requires root.",
 )
 @click.option("--seconds", type=Seconds(1, 86_400), default=60.0, show_default=True)

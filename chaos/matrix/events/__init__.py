@@ -6,13 +6,18 @@ from itertools import combinations
 
 import attrs
 
+from pycluster.chaos.boot_faults import CLOCK_OFFSETS_S, COMPILER, missing_address, wrong_clock
+from pycluster.chaos.container import FIREWALL
 from pycluster.chaos.host_faults import LOSS_PERCENTAGES, ROUND_TRIPS_MS
+from pycluster.chaos.hosts import BootFault
 from pycluster.chaos.matrix.deployments import (
     CACHE,
+    COMPOSE,
     EVENTUAL,
     LONG_NODE_TIMEOUT,
     LOSSY,
     PLACED,
+    PUBLISHED_PORTS,
     REPLICA_PER_ZONE,
     SHIFTING,
     SNAPSHOTS,
@@ -20,6 +25,7 @@ from pycluster.chaos.matrix.deployments import (
 )
 from pycluster.chaos.matrix.events import (
     connections,
+    containers,
     data,
     following,
     network,
@@ -33,6 +39,7 @@ from pycluster.chaos.matrix.events.base import Event, Stage
 from pycluster.chaos.matrix.events.size_shift import shift_sizes
 from pycluster.chaos.matrix.ports import ALL_PORTS, KEYSPACES, SHARDED_PORTS, Port, keyspace_of
 from pycluster.chaos.matrix.processes import PROCESSES, primary_ids, replica_ids
+from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.matrix.workloads.compression import COMPRESSED_EVENTS
 
 
@@ -60,14 +67,36 @@ def _short_fault(act: Callable[[Stage], None]) -> Event:
     return Event(act, is_planned=True, profile=LONG_NODE_TIMEOUT, needs_hosts=True)
 
 
-def _reboot(hosts: slice, *, network_delay_s: float = 0.0, file_system: str = "") -> Event:
+def _reboot(
+    hosts: slice, *, fault: BootFault | None = None, program: str = "", file_system: str = ""
+) -> Event:
     return Event(
-        partial(network.reboot, hosts=hosts, network_delay_s=network_delay_s),
+        partial(network.reboot, hosts=hosts, fault=fault),
+        program=program,
         reboots=True,
         ports=ALL_PORTS - {Port.UNIX},
         profile=attrs.evolve(STORE, file_system=file_system),
         needs_hosts=True,
     )
+
+
+def _in_container(act: Callable[[Stage], None], *, closes_ports: bool) -> Event:
+    return Event(
+        act,
+        is_planned=True,
+        closes_ports=closes_ports,
+        ports=frozenset(PUBLISHED_PORTS),
+        # The follower connects to the node ports, which are not published.
+        workloads=frozenset(WORKLOADS) - {"postgres"},
+        profile=COMPOSE,
+        program=FIREWALL,
+        needs_hosts=True,
+    )
+
+
+def _acknowledged(event: Event) -> Event:
+    profile = attrs.evolve(event.profile, options=(*event.profile.options, "--consistency", "acknowledged"))
+    return attrs.evolve(event, profile=profile, workloads=frozenset({"registers"}))
 
 
 def _plaintext(event: Event) -> Event:
@@ -192,6 +221,11 @@ _WITH_FULL_CACHE = {
     **{name: event for name, event in _UNCOMPRESSED.items() if name not in _WITHOUT_FULL_CACHE},
 }
 """The events whose peak memory is checked."""
+_IN_CONTAINER = {
+    "container-stop": _in_container(containers.stop, closes_ports=True),
+    "container-early-stop": _in_container(containers.stop_early, closes_ports=True),
+    "container-backup": _in_container(_UNCOMPRESSED["backup"].act, closes_ports=False),
+}
 _WITHOUT_TLS = ("restart-proxy", "restart-rolling", "change-ports", "eventual-restart-rolling")
 _WITH_SNAPSHOTS = (
     *("crash-primary", "crash-replica", "crash-primary+replica", "crash-host"),
@@ -211,9 +245,16 @@ EVENTS: Mapping[str, Event] = {
     "blackout-primary": _short_fault(partial(short_faults.black_out, host_index=0)),
     "blackout-replica": _short_fault(partial(short_faults.black_out, host_index=1)),
     "reboot-host": _reboot(slice(1)),
-    "reboot-late-network": _reboot(slice(1), network_delay_s=network.LATE_NETWORK_S),
+    "reboot-late-network": _reboot(slice(1), fault=missing_address),
+    "reboot-late-interface": attrs.evolve(_reboot(slice(1)), act=network.reboot_with_late_interface),
+    **{
+        f"reboot-clock-{name}": _reboot(slice(1), fault=partial(wrong_clock, offset_s=each), program=COMPILER)
+        for name, each in CLOCK_OFFSETS_S.items()
+    },
     "reboot-all": _reboot(slice(None)),
     **{f"power-cut-{each}": _reboot(slice(None), file_system=each) for each in ("ext4", "xfs")},
+    **_IN_CONTAINER,
+    **{f"acknowledged-{name}": _acknowledged(event) for name, event in _IN_CONTAINER.items()},
     **{f"plaintext-{name}": _plaintext(_UNCOMPRESSED[name]) for name in _WITHOUT_TLS},
     "shift-sizes": Event(shift_sizes, profile=SHIFTING),
     **{f"snapshot-{name}": _after_snapshot(_UNCOMPRESSED[name]) for name in _WITH_SNAPSHOTS},

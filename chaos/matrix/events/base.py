@@ -45,6 +45,7 @@ class Event:
         reboots: Whether a host gets a new `/tmp`, in which the runner cannot reach its sockets and backups.
         ports: The ports whose data the event affects.
         workloads: The only workloads to run, if the event affects no others or may lose their writes.
+        program: A command that the event needs, from `OPTIONAL_PROGRAMS`.
     """
 
     act: Callable[[Stage], None]
@@ -54,5 +55,6 @@ class Event:
     ports: frozenset[Port] = attrs.field(default=ALL_PORTS, kw_only=True)
     workloads: frozenset[str] | None = attrs.field(default=None, kw_only=True)
     profile: Profile = attrs.field(default=STORE, kw_only=True)
+    program: str = attrs.field(default="", kw_only=True)
     needs_hosts: bool = attrs.field(default=False, kw_only=True)
     needs_disks: bool = attrs.field(default=False, kw_only=True)

@@ -4,7 +4,7 @@ import tempfile
 from pathlib import Path
 
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
-from pycluster.chaos.matrix.ports import KEYSPACES, MEMCACHED_PORTS, Port, keyspace_of
+from pycluster.chaos.matrix.ports import MEMCACHED_PORTS, Port, keyspace_of
 
 _MAY_REFUSE_BACKUP = MEMCACHED_PORTS | {Port.PROXY, Port.CACHE}
 
@@ -31,9 +31,12 @@ def backup_and_restore(stage: Stage, *, source: Port | None) -> None:
     """
     url, address = stage.deployment.url, stage.deployment.address
     origin = () if source is None else ("--from", url(address(source), as_admin=True))
-    keyspaces = [*KEYSPACES] if source is None else [keyspace_of(source)]
-    target = () if Port.NODE in keyspaces else ("--redis-port", str(address(keyspaces[0])[1]))
-    with tempfile.TemporaryDirectory() as folder, stage.load.paused():
+    keyspaces = stage.deployment.keyspaces if source is None else [keyspace_of(source)]
+    has_slots = source is None or Port.NODE in keyspaces
+    target = () if has_slots else ("--redis-port", str(address(keyspaces[0])[1]))
+    # The host may have its own /tmp.
+    shared = stage.deployment.directories[0].path.parent
+    with tempfile.TemporaryDirectory(dir=shared) as folder, stage.load.paused():
         backup = str(Path(folder) / "backup")
         if error := stage.deployment.run_command("backup", backup, *origin):
             if source in _MAY_REFUSE_BACKUP:

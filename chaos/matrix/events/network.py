@@ -3,12 +3,15 @@
 import time
 from contextlib import ExitStack, closing
 
+from pycluster.chaos.boot_faults import missing_address
 from pycluster.chaos.faults import paused
-from pycluster.chaos.hosts import BUS_PORT, HostCluster
+from pycluster.chaos.hosts import BUS_PORT, BootFault, HostCluster
 from pycluster.chaos.matrix.deployments import MultiHost
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.events.processes import crash
+from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.ports import KEYSPACES
+from pycluster.chaos.namespaces import run_ip_commands
 from pycluster.chaos.scenarios import keys_in_slot_ranges
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory import adoption
@@ -16,7 +19,7 @@ from pycluster.supervisor.directory.opening import open_cluster
 
 FAILOVER_TIMEOUT_S = 60.0
 PARTITION_S = 4.0
-LATE_NETWORK_S = 8.0
+BOOT_FAULT_S = 5.0
 LOADING_S = 1.0
 LAG_S = 1.5
 UNNOTICED_LAG_S = 0.5
@@ -45,10 +48,27 @@ def cut_link(stage: Stage) -> None:
         time.sleep(2 * PARTITION_S)
 
 
-def reboot(stage: Stage, *, hosts: slice, network_delay_s: float) -> None:
+def reboot(stage: Stage, *, hosts: slice, fault: BootFault | None) -> None:
     """Cut the power of some hosts, and start them in a new boot."""
     cluster = host_cluster(stage)
-    cluster.reboot(cluster.hosts[hosts], network_delay_s=network_delay_s)
+    cluster.reboot(cluster.hosts[hosts], fault=fault, fault_s=BOOT_FAULT_S if fault else 0)
+
+
+def reboot_with_late_interface(stage: Stage) -> None:
+    """Reboot a host that binds all addresses. Its peers cannot reach the interface that is up first."""
+    cluster, wildcard = host_cluster(stage), ("--bind", "*")
+    host = cluster.hosts[1]
+    host.start(*wildcard)
+    run_ip_commands(
+        host.machine,
+        "link add public up type veth peer name uplink",
+        "link set uplink up",
+        "address add 192.0.2.2/24 dev public",
+        "route add default via 192.0.2.1",
+    )
+    cluster.reboot([host], *wildcard, fault=missing_address, fault_s=BOOT_FAULT_S)
+    if host.name not in {each.bus_host for each in cluster.cluster_map.hosts}:
+        raise ViolationError(f"host {host.name} announces another address after its reboot")
 
 
 def crash_host(stage: Stage) -> None:

@@ -14,6 +14,7 @@ from pycluster.chaos.matrix.workloads.memcached import Memcached
 from pycluster.chaos.matrix.workloads.memory import FullCache
 from pycluster.chaos.matrix.workloads.messaging import Queues, Subscriptions
 from pycluster.chaos.matrix.workloads.postgres import FollowedRows
+from pycluster.chaos.matrix.workloads.registers import Registers
 from pycluster.chaos.matrix.workloads.scans import CollectionScans, Cursors, KeyScans, Scripts
 from pycluster.chaos.matrix.workloads.settings import Settings
 from pycluster.chaos.matrix.workloads.tracking import Tracking
@@ -23,6 +24,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "locks": Locks,
     "limiters": Limiters,
     "counters": Counters,
+    "registers": Registers,
     "scans": KeyScans,
     "members": CollectionScans,
     "cursors": Cursors,

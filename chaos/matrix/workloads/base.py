@@ -41,7 +41,7 @@ class Workload(ABC):
 
     ports: ClassVar[frozenset[Port]] = RESP_PORTS
     events: ClassVar[frozenset[str] | None] = None
-    """The only events to run with, for an expensive workload whose result does not depend on the event."""
+    """Glob patterns of the only events to run with, for an expensive workload."""
     needs_admin: ClassVar[bool] = False
     """Whether the workload sends `@dangerous` commands, which the application user cannot run."""
     needs_postgres: ClassVar[bool] = False

@@ -21,12 +21,8 @@ class Memcached(Workload):
 
     def prepare(self) -> None:
         _directory, config = open_cluster(self.deployment.directories[0].path)
-        target, access = (
-            Target.for_node(config, *self.deployment.address(self.port)),
-            self.deployment.application,
-        )
-        login = f"{access.user} {access.password}" if access else ""
-        connection = MemcachedConnection(target, TIMEOUT_S, login)
+        target = Target.for_node(config, *self.deployment.address(self.port))
+        connection = MemcachedConnection(target, TIMEOUT_S, self.deployment.application)
         self._connection = self.resources.enter_context(closing(connection))
         self._items = {f"{self.prefix}{number}": Register(f"item {number}") for number in range(ITEMS)}
         self._counter, self._counter_key, self._cas_key = (

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from pycluster.chaos.namespaces import SUBNET
 
-HOSTS_MAX = 5
+HOSTS_MAX = 9
 APPLICATION_USER = "application"
 _PASSWORDS = {user: secrets.token_hex(16) for user in ("default", APPLICATION_USER)}
 SECURITY_OPTIONS = (
