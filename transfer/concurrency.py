@@ -29,3 +29,8 @@ async def gather(request: Callable[[T], Awaitable[R]], items: Sequence[T]) -> li
     if errors:
         raise errors[0]
     return [results[index] for index in range(len(items))]
+
+
+async def run_all(*requests: Callable[[], Awaitable[object]]) -> None:
+    """Run different requests concurrently. Raises like `gather`."""
+    await gather(lambda request: request(), requests)

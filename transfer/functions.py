@@ -8,24 +8,25 @@ EMPTY_DUMP_BYTES = 10
 """The size of a FUNCTION DUMP payload without libraries: only the version and checksum."""
 
 
-async def copy_functions(source: AsyncCluster[bytes], target: AsyncCluster[bytes]) -> bool:
-    """Load the source's libraries on all primaries of the target. Return whether there were any.
+async def dump_functions(source: AsyncCluster[bytes]) -> bytes:
+    """Return the source's libraries for `restore_functions`, or `b""` if it has none.
 
     Raises:
         SourceError: the source rejected FUNCTION DUMP.
-        TargetError: the target rejected the libraries.
         ClusterError: the source is not responding.
     """
     try:
         # All primaries of a cluster have the same libraries.
-        payload = await source.execute("FUNCTION", "DUMP", node=source.primaries[0])
+        payload: bytes = await source.execute("FUNCTION", "DUMP", node=source.primaries[0])
     except ResponseError as exc:
         if is_unknown_command(exc.message):
             # Servers before 7.0 have no functions.
-            return False
+            return b""
         raise SourceError(f"cannot read the source's functions: {exc}") from exc
-    if len(payload) <= EMPTY_DUMP_BYTES:
-        return False
+    return payload if len(payload) > EMPTY_DUMP_BYTES else b""
+
+
+async def restore_functions(target: AsyncCluster[bytes], payload: bytes) -> None:
+    """Load libraries on all primaries of the target. Raises `TargetError`."""
     with as_target_error("cannot load the source's functions into the cluster"):
         raise_first_error(await target.execute_all("FUNCTION", "RESTORE", payload, "REPLACE"))
-    return True

@@ -1,8 +1,12 @@
 """Makes the target of a restore or an import write the new data to disk. All functions block."""
 
+import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from itertools import compress
+from typing import Any
 
 import attrs
 
@@ -20,11 +24,13 @@ from pycluster.runtime.durability import (
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.transfer.errors import NotPersistedError
 from pycluster.transfer.freshness import REPLICA_TIMEOUT_MS, TIMEOUT_MS, is_pycluster_node, online_replicas
+from pycluster.transfer.prepared_check import THREADS_MAX
 from pycluster.transfer.proxy_ports import is_proxy, is_single_shard_proxy
 
 PAUSE_EXPIRED_ERROR = (
     "saving the data took longer than the write pause: try again with --replace and a longer --pause"
 )
+_FIRST_QUERIES = (("INFO",), *(("CONFIG", "GET", name) for name in ("appendonly", "appendfsync", "save")))
 
 
 def persist_target(options: ClientOptions, primaries: Sequence[Address]) -> list[str]:
@@ -37,39 +43,99 @@ def persist_target(options: ClientOptions, primaries: Sequence[Address]) -> list
         NotPersistedError: a server cannot write its files.
         ClusterError: a primary does not respond.
     """
-    options = attrs.evolve(options, decode_responses=True)
-    warnings: list[str] = []
-    with ExitStack() as connections:
+    with closing(TargetPersister(options)) as persister:
+        return persister.run(primaries)
 
-        def connect(address: Address, timeout_ms: int) -> Connection:
-            connection = Connection.open(address, options, deadline_ms=clock.monotonic_ms() + timeout_ms)
-            return connections.enter_context(closing(connection))
 
-        def persist_replica(address: Address, primary_info: Mapping[str, str]) -> Iterator[bool]:
-            try:
-                yield from _persist(connect(address, REPLICA_TIMEOUT_MS), primary_info, warnings)
-            except ClusterError as exc:
-                warnings.append(f"the data may not be on the disk of replica {address} yet: {exc}")
+class TargetPersister:
+    """Implements `persist_target`. After `prepare`, it needs three round trips and the time of the save."""
 
-        pending: list[Iterator[bool]] = []
+    def __init__(self, options: ClientOptions) -> None:
+        self._options = attrs.evolve(options, decode_responses=True)
+        self._servers: dict[Address, _Server] = {}
+        self._warnings: list[str] = []
+
+    def prepare(self, primaries: Sequence[Address]) -> None:
+        """Connect to the primaries and their replicas. `run` reports any failure that persists."""
         for address in primaries:
-            primary = connect(address, TIMEOUT_MS)
-            info = parse_info_fields(_query_text(primary, ("INFO",)))
-            if is_proxy(info) and not is_single_shard_proxy(info):
-                warnings += _proxy_warnings(primary)
-                continue
-            pending.append(_persist(primary, info, warnings))
-            if is_pycluster_node(info):
-                pending += [persist_replica(replica, info) for _, replica in online_replicas(info, address)]
-        deadline_s = time.monotonic() + PERSIST_TIMEOUT_S
-        while pending := [each for each in pending if next(each, False)]:
-            if time.monotonic() >= deadline_s:
-                raise NotPersistedError(f"the target did not finish saving within {PERSIST_TIMEOUT_S} s")
-            time.sleep(POLL_INTERVAL_S)
-    return warnings
+            with suppress(ClusterError):
+                for replica in _replicas(self._connect(address, TIMEOUT_MS).info(), address):
+                    self._connect(replica, REPLICA_TIMEOUT_MS)
+
+    def run(self, primaries: Sequence[Address]) -> list[str]:
+        """Return and raise like `persist_target`."""
+        with ThreadPoolExecutor(THREADS_MAX) as pool:
+            list(pool.map(self._prefetch, tuple(self._servers)))
+            pending = [each for address in primaries for each in self._plan_shard(address)]
+            deadline_s = time.monotonic() + PERSIST_TIMEOUT_S
+            while pending := [*compress(pending, pool.map(lambda each: next(each, False), pending))]:
+                if time.monotonic() >= deadline_s:
+                    raise NotPersistedError(f"the target did not finish saving within {PERSIST_TIMEOUT_S} s")
+                time.sleep(POLL_INTERVAL_S)
+        return sorted(self._warnings)
+
+    def close(self) -> None:
+        """Close the connections."""
+        for server in tuple(self._servers.values()):
+            server.connection.close()
+
+    def _connect(self, address: Address, timeout_ms: int) -> "_Server":
+        if address not in self._servers:
+            deadline_ms = clock.monotonic_ms() + timeout_ms
+            self._servers[address] = _Server(Connection.open(address, self._options, deadline_ms=deadline_ms))
+        return self._servers[address]
+
+    def _prefetch(self, address: Address) -> None:
+        server = self._servers[address]
+        try:
+            replies = server.connection.call_many(_FIRST_QUERIES, TIMEOUT_MS)
+            server.prefetched = dict(zip(_FIRST_QUERIES, replies, strict=True))
+        except ClusterError:
+            # The next use opens a new connection, and handles that connection's errors.
+            self._servers.pop(address).connection.close()
+
+    def _plan_shard(self, address: Address) -> Iterator[Iterator[bool]]:
+        primary = self._connect(address, TIMEOUT_MS)
+        info = primary.info()
+        if is_proxy(info) and not is_single_shard_proxy(info):
+            self._warnings += _proxy_warnings(primary)
+            return
+        yield _persist(primary, info, self._warnings)
+        yield from (self._persist_replica(each, info) for each in _replicas(info, address))
+
+    def _persist_replica(self, address: Address, primary_info: Mapping[str, str]) -> Iterator[bool]:
+        try:
+            yield from _persist(self._connect(address, REPLICA_TIMEOUT_MS), primary_info, self._warnings)
+        except ClusterError as exc:
+            self._warnings.append(f"the data may not be on the disk of replica {address} yet: {exc}")
 
 
-def _persist(server: Connection, primary_info: Mapping[str, str], warnings: list[str]) -> Iterator[bool]:
+@attrs.define
+class _Server:
+    """A connection, with prefetched replies that are valid until the first wait."""
+
+    connection: Connection
+    prefetched: dict[tuple[str, ...], Any] = attrs.field(factory=dict)
+    _lock: threading.Lock = attrs.field(factory=threading.Lock)
+    """Several replicas may report the same address."""
+
+    @property
+    def address(self) -> Address:
+        return self.connection.address
+
+    def info(self) -> Mapping[str, str]:
+        return parse_info_fields(_query_text(self, ("INFO",)))
+
+    def call(self, command: tuple[str, ...]) -> Any:
+        with self._lock:
+            return self.prefetched.get(command) or self.connection.call_many([command], TIMEOUT_MS)[0]
+
+
+def _replicas(info: Mapping[str, str], primary: Address) -> list[Address]:
+    return [replica for _, replica in online_replicas(info, primary)] if is_pycluster_node(info) else []
+
+
+def _persist(server: _Server, primary_info: Mapping[str, str], warnings: list[str]) -> Iterator[bool]:
     """Run `persist_steps`. Yield True instead of sleeping, so that all servers write concurrently."""
     steps = persist_steps(primary_info)
     try:
@@ -77,6 +143,7 @@ def _persist(server: Connection, primary_info: Mapping[str, str], warnings: list
             command = next(steps)
             while True:
                 if command is None:
+                    server.prefetched.clear()
                     yield True
                 command = steps.send("" if command is None else _query_text(server, command))
     except DiskError as exc:
@@ -85,7 +152,7 @@ def _persist(server: Connection, primary_info: Mapping[str, str], warnings: list
         warnings.append(f"the data may not be on the disk of {server.address} yet, because {exc}")
 
 
-def _proxy_warnings(proxy: Connection) -> list[str]:
+def _proxy_warnings(proxy: _Server) -> list[str]:
     if [_query_text(proxy, ("CONFIG", "GET", name)) for name in ("save", "appendonly")] == ["", "no"]:
         return []
     return [
@@ -94,9 +161,9 @@ def _proxy_warnings(proxy: Connection) -> list[str]:
     ]
 
 
-def _query_text(server: Connection, command: tuple[str, ...]) -> str:
+def _query_text(server: _Server, command: tuple[str, ...]) -> str:
     """Return a reply in the form that `persist_steps` expects."""
-    [reply] = server.call_many([command], TIMEOUT_MS)
+    reply = server.call(command)
     if isinstance(reply, ResponseError):
         return f"-{reply.message}"
     items = [*reply.values()] if isinstance(reply, dict) else reply if isinstance(reply, list) else [reply]

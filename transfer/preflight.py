@@ -127,7 +127,8 @@ async def check_evictions(target: AsyncCluster[bytes], preflight: PreflightResul
 
 
 async def _count_evicted(target: AsyncCluster[bytes]) -> int:
-    return sum([int((await info(target, node, "stats")).get("evicted_keys", 0)) for node in target.primaries])
+    stats = await gather(lambda node: info(target, node, "stats"), target.primaries)
+    return sum(int(each.get("evicted_keys", 0)) for each in stats)
 
 
 async def info(cluster: AsyncCluster[bytes], node: Address, section: str = "default") -> Mapping[str, str]:

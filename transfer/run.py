@@ -11,13 +11,13 @@ from pycluster.client import AsyncCluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.comparison import PENDING_CHANGES_MAX, Comparison, VerificationResult
-from pycluster.transfer.concurrency import gather
+from pycluster.transfer.concurrency import gather, run_all
 from pycluster.transfer.databases import connect_database
 from pycluster.transfer.errors import SourceError, VerificationError
 from pycluster.transfer.freshness import FreshnessVerifier
-from pycluster.transfer.functions import copy_functions
+from pycluster.transfer.functions import dump_functions, restore_functions
 from pycluster.transfer.lag import LagTracker
-from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, persist_target
+from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, TargetPersister
 from pycluster.transfer.preflight import (
     PreflightResult,
     check_all_primaries_replicated,
@@ -29,6 +29,7 @@ from pycluster.transfer.progress import PlainProgress, ProgressState
 from pycluster.transfer.replies import as_target_error
 from pycluster.transfer.search.copier import BACKFILL_POLL_INTERVAL_S, MISSING_INDEX_HINT, IndexCopier
 from pycluster.transfer.search.definitions import read_definitions
+from pycluster.transfer.search.prefetch import PrefetchedReads
 from pycluster.transfer.search.steps import run_async
 from pycluster.transfer.sentinels import check_sentinels
 from pycluster.transfer.sink import Sink
@@ -112,6 +113,8 @@ class Import:
         self._clients = AsyncExitStack()
         self._indexes = IndexCopier(plan.replace, lambda text: progress.report(f"warning: {text}"))
         self._are_indexes_listed = False
+        self._source_reads, self._target_reads = PrefetchedReads(), PrefetchedReads()
+        self._persister = TargetPersister(target.options)
         self._pause_end_ms = 0
 
     async def run(self) -> VerificationResult:
@@ -121,6 +124,12 @@ class Import:
             TransferError: the import is not possible or failed. Keys already copied remain in the cluster.
             ClusterError: the source is not responding.
         """
+        with closing(self._persister):
+            result = await self._copy_and_verify()
+            await self._persist()
+        return result
+
+    async def _copy_and_verify(self) -> VerificationResult:
         self._preflight = await run_preflight(self._source, self._target, replace=self._plan.replace)
         if verdict := await trio.to_thread.run_sync(
             check_sentinels, self._source.options, self._preflight.primaries[0], abandon_on_cancel=True
@@ -153,9 +162,7 @@ class Import:
                     "deletions may have been missed during the write pause: writes have resumed, retrying"
                 )
                 await self._sync_and_compare()
-            await check_evictions(self._target, self._preflight)
             tasks.cancel_scope.cancel()
-        await self._persist()
         return result
 
     async def _persist(self) -> None:
@@ -163,7 +170,7 @@ class Import:
         keep_paused = False
         try:
             for warning in await trio.to_thread.run_sync(
-                persist_target, self._target.options, self._target.primaries, abandon_on_cancel=True
+                self._persister.run, self._target.primaries, abandon_on_cancel=True
             ):
                 self._progress.report(f"warning: {warning}")
             if self._plan.cut_over and clock.monotonic_ms() >= self._pause_end_ms:
@@ -180,12 +187,12 @@ class Import:
 
     async def _copy_indexes(self) -> None:
         """Make the target's search indexes match the source's, and wait until they are complete."""
-        definitions = await run_async(self._source, read_definitions())
+        definitions = await run_async(self._source, self._source_reads.wrap(read_definitions()))
         self._are_indexes_listed = definitions.is_listed
         with as_target_error("cannot create search indexes in the cluster"):
-            await run_async(self._target, self._indexes.copy(definitions))
+            await run_async(self._target, self._target_reads.wrap(self._indexes.copy(definitions)))
             # Only the target knows when its backfill ends, so it has to be polled.
-            while await run_async(self._target, self._indexes.is_backfilling()):  # noqa: ASYNC110
+            while await run_async(self._target, self._target_reads.wrap(self._indexes.is_backfilling())):  # noqa: ASYNC110
                 await trio.sleep(BACKFILL_POLL_INTERVAL_S)
 
     async def _open_database(self, number: int) -> _DatabaseImport:
@@ -290,8 +297,14 @@ class Import:
         with (
             closing(PreparedCheck(self._source.options, self._check_sources_current)) as source_check,
             closing(PreparedCheck(self._target.options, self._check_targets_current)) as target_check,
+            closing(self._source_reads),
+            closing(self._target_reads),
         ):
             await gather(_run_in_thread, [source_check.prepare, target_check.prepare])
+            for reads, client in ((self._source_reads, self._source), (self._target_reads, self._target)):
+                await _run_in_thread(partial(reads.connect, client.primaries[0], client.options))
+            if self._plan.cut_over:
+                await _run_in_thread(partial(self._persister.prepare, self._target.primaries))
             await self._sync_and_compare()
             return await self._verify_paused([source_check, target_check])
 
@@ -316,11 +329,13 @@ class Import:
                     )
                 if self._needs_full_comparison():
                     return None
-                if self._preflight.has_slots:
-                    await check_all_primaries_replicated(self._source, self._preflight.primaries)
                 changes = self._lag.applied_command_count
-                if await copy_functions(self._source, self._target):
-                    self._progress.report("function libraries were copied")
+                functions = await dump_functions(self._source)
+                await run_all(
+                    self._check_source_slots,
+                    partial(self._restore_functions, functions),
+                    partial(gather, _run_in_thread, [self._source_reads.fetch, self._target_reads.fetch]),
+                )
                 await self._copy_indexes()
                 first, *others = await gather(Comparison.finish, self._comparisons)
                 # Some servers may have executed a write despite the pause.
@@ -329,7 +344,10 @@ class Import:
                     return None
                 if self._lag.applied_command_count != changes:
                     raise VerificationError("the source accepted a write during the write pause: try again")
-                await gather(_run_in_thread, [check.run for check in checks])
+                await run_all(
+                    *(partial(_run_in_thread, check.run) for check in checks),
+                    partial(check_evictions, self._target, self._preflight),
+                )
             if reason := self._indexes.failure_reason:
                 raise VerificationError(f"all keys were copied, but {reason}; {MISSING_INDEX_HINT}")
             keep_paused = self._plan.cut_over
@@ -349,6 +367,15 @@ class Import:
             self._progress.report(f"{source.address}: both are at offset {source.applied_offset}")
         self._progress.report(f"verified {paused_ms} ms into the pause")
         return sum(others, first)
+
+    async def _check_source_slots(self) -> None:
+        if self._preflight.has_slots:
+            await check_all_primaries_replicated(self._source, self._preflight.primaries)
+
+    async def _restore_functions(self, payload: bytes) -> None:
+        if payload:
+            await restore_functions(self._target, payload)
+            self._progress.report("function libraries were copied")
 
     def _check_sources_current(self, verifier: FreshnessVerifier) -> None:
         for source in self._lag.sources:

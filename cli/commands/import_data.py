@@ -21,6 +21,7 @@ from pycluster.transfer.endpoints import (
     CONNECT_TIMEOUT_S,
     Endpoint,
     cluster_endpoint,
+    connect_endpoint,
     endpoint_from_url,
     shard_address,
     shards_target_warning,
@@ -144,8 +145,7 @@ def _import_to_plain_port(
         [(host, port), *_others], settings = endpoint_from_url(source, password)
     except ValueError as exc:
         raise InputError(str(exc)) from exc
-    if settings.get("ssl"):
-        raise InputError("--redis-port does not support a TLS source: enable a plaintext port on the source")
+    tls = {name: value for name, value in settings.items() if name.startswith("ssl")}
     local_host, local_port = shard_address(directory, config, plain_port)
     login = tuple(settings[name] for name in ("username", "password") if settings.get(name))
     plan = PlainPortImportPlan(
@@ -162,8 +162,11 @@ def _import_to_plain_port(
         address_remap=DirectAddresses(directory, config),
     )
     try:
+        # This reports a wrong password or certificate together with its fix.
+        with connect_endpoint("source", ([(host, port)], settings)):
+            pass
         keys = import_into_plain_port(
-            Server(host=host, port=port, login=login), local_server, plan, click.echo
+            Server(host=host, port=port, login=login, tls=tls), local_server, plan, click.echo
         )
     except TransferError as exc:
         raise SupervisorError(str(exc)) from exc
@@ -173,7 +176,14 @@ def _import_to_plain_port(
 
 def _wait_for_interrupt() -> None:
     """Block until SIGINT or SIGTERM."""
-    signal.sigwait({signal.SIGINT, signal.SIGTERM})
+    import trio
+
+    # Unlike `sigwait`, a handler also works if the kernel delivers the signal to another thread.
+    async def wait() -> None:
+        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+            await anext(signals)
+
+    trio.run(wait)
 
 
 async def _run(endpoints: tuple[Endpoint, Endpoint], plan: "ImportPlan") -> None:

@@ -25,6 +25,7 @@ from support.tiers import LOAD_PAUSE_S
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.client import AsyncCluster
+from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.comparison import VerificationResult
 from pycluster.transfer.errors import VerificationError
@@ -145,6 +146,30 @@ def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target:
         done = run_import(f"rediss://127.0.0.1:{port}?{files[2]}", cluster, "--replace")
         assert done.returncode == 0, done.stderr
         assert target.get("key") == b"without a client certificate"
+
+
+def test_import_from_a_tls_server_into_a_redis_port(tmp_path: Path, command_line: CommandLine) -> None:
+    settings = Authority.make(tmp_path / "authority").issue("host")
+    tls = [word for name, path in settings.items() for word in (f"--{name}", path)]
+    names = ("ssl_certfile", "ssl_keyfile", "ssl_ca_certs")
+    query = "&".join(f"{name}={path}" for name, path in zip(names, settings.values(), strict=True))
+    port, tls_port = find_free_port_range(3), str(free_port())
+    option = ("--redis-port", str(port))
+    command_line.succeed(
+        "up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port + 1), *option
+    )
+    with (
+        server(require_program("redis-server"), tmp_path, "--tls-port", tls_port, *tls) as source,
+        redis.Redis(port=port) as target,
+    ):
+        untrusted = command_line.run("import", f"rediss://127.0.0.1:{tls_port}", *option)
+        assert "pass the CA certificate" in untrusted.stderr
+        source.execute_command("ACL", "SETUSER", "importer", "on", ">secret", "~*", "&*", "+@all")
+        for login in ("", "importer:secret@"):
+            source.set("key", login)
+            url = f"rediss://{login}127.0.0.1:{tls_port}?{query}"
+            command_line.succeed("import", url, *option, "--replace")
+            assert target.get("key") == login.encode()
 
 
 def test_import_with_dir_authenticates_as_the_internal_user(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ R = TypeVar("R")
 CommandSteps: TypeAlias = Generator[tuple[bytes | str, ...], Any, R]
 """Yields the arguments of each command and receives its reply. An error reply is raised in the generator."""
 
-_READ_COMMANDS = frozenset({"FT._LIST", "FT._CATALOG", "FT.INFO", "FT.ALIASLIST", "FT.SYNDUMP"})
+READ_COMMANDS = frozenset({"FT._LIST", "FT._CATALOG", "FT.INFO", "FT.ALIASLIST", "FT.SYNDUMP"})
 
 
 def run_blocking(client: Cluster[bytes], steps: CommandSteps[R], *, dry_run: bool = False) -> R:
@@ -19,7 +19,7 @@ def run_blocking(client: Cluster[bytes], steps: CommandSteps[R], *, dry_run: boo
         args = next(steps)
         while True:
             try:
-                reply = b"OK" if dry_run and args[0] not in _READ_COMMANDS else client.execute(*args)
+                reply = b"OK" if dry_run and args[0] not in READ_COMMANDS else client.execute(*args)
             except ResponseError as exc:
                 args = steps.throw(exc)
             else:
