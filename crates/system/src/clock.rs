@@ -3,6 +3,7 @@
 //! Other modules receive a [`Now`] or an [`Rng`] as an argument, so tests can control both.
 
 use std::sync::OnceLock;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use pycluster_hashing::Rng;
 
@@ -19,8 +20,10 @@ impl Now {
     /// Reads both clocks.
     #[inline]
     pub fn read() -> Self {
-        let unix = rustix::time::clock_gettime(rustix::time::ClockId::Realtime);
-        Self { unix_us: unix.tv_sec * 1_000_000 + unix.tv_nsec / 1_000, monotonic_us: monotonic_us() }
+        // Unlike rustix, this calls libc, so a preloaded clock affects the engine and Python alike. Linux
+        // accepts no time before the epoch.
+        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self { unix_us: unix.as_micros() as i64, monotonic_us: monotonic_us() }
     }
 
     /// Returns the Unix time in milliseconds.
