@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+import redis
 from replication.served_engine import HOST, ServedEngine
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -95,3 +96,46 @@ def test_reply_to_a_write_that_outlasts_the_lease_needs_a_renewal_without_a_fail
     else:
         page.write(None)
     assert writer.recv(100) == (b"*2\r\n+OK\r\n+OK\r\n" if outcome == "renewed" else b"")
+
+
+@pytest.mark.parametrize("is_renewed", [True, False])
+@pytest.mark.parametrize("first_call", [b"get", b"incr"])
+def test_suspended_script_that_outlasts_the_lease_replies_only_after_a_renewal(
+    page: LeasePage, node: ServedEngine, writer: socket.socket, first_call: bytes, *, is_renewed: bool
+) -> None:
+    def has_finished() -> bool:
+        try:
+            return bool(reader.get("k") == b"v")
+        except redis.ResponseError:
+            # BUSY shows that the script is suspended.
+            page.write(1)
+            return False
+
+    # The script ends after several BUSY errors, and so after the lease has expired.
+    wait = b"repeat until tonumber(redis.call('info', 'errorstats'):match('BUSY:count=(%d+)') or 0) > 2"
+    with node.client() as reader:
+        reader.config_set("busy-reply-threshold", 1)
+        code = b"redis.call('%b', 'k') %b return redis.call('set', 'k', 'v')" % (first_call, wait)
+        writer.sendall(b'EVAL "%b" 1 k\r\n' % code)
+        wait_until(has_finished, "the script's last write")
+    assert not select.select([writer], [], [], 0)[0]
+    if is_renewed:
+        page.write(None)
+    else:
+        page.set_wait(1)
+    assert writer.recv(100) == (b"+OK\r\n" if is_renewed else b"")
+
+
+def test_queued_transaction_waits_for_the_renewal(
+    page: LeasePage, node: ServedEngine, writer: socket.socket
+) -> None:
+    for command in (b"WATCH k\r\n", b"MULTI\r\n", SCRIPT):
+        writer.sendall(command)
+        assert writer.recv(100).startswith(b"+")
+    node.call(lambda _engine: page.write(1))
+    writer.sendall(b"EXEC\r\n")
+    with node.client() as reader:
+        wait_until(lambda: reader.info("clients")["blocked_clients"] == 1, "the transaction to wait")
+        assert not reader.exists("k")
+    page.write(None)
+    assert writer.recv(100) == b"*1\r\n+OK\r\n"

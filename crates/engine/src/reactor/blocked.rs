@@ -169,9 +169,13 @@ pub(super) fn resume_script(core: &mut Core, key: ClientKey) {
         client.session.waiting = WaitReason::No;
         let args = client.parser.args(&client.input[..length]);
         let prepared = dispatch::prepare(core, &client.session, args);
+        let has_outlasted_lease = core.server.has_script_outlasted_lease();
         let outcome = dispatch::resume(core, &mut client.session, &mut client.reply, args, &prepared);
         if outcome == Outcome::Done {
             drop_request(&mut client);
+            if has_outlasted_lease {
+                core.server.withhold_output(&mut client);
+            }
         }
     }
     if client.session.waiting == WaitReason::Script {

@@ -37,6 +37,15 @@ impl Server {
         must_wait
     }
 
+    /// Returns whether the suspended script's reply must be withheld if the script finishes in its next time
+    /// slice. The check before each send covers only a lease that expires within one batch.
+    pub fn has_script_outlasted_lease(&self) -> bool {
+        let lease = &self.ownership.lease;
+        let running = self.scripting.scripts.running.as_ref();
+        let may_have_written = running.is_some_and(|each| each.rules.has_written || each.exec.is_some());
+        !self.replication.is_replica() && (lease.is_awaited() || (lease.is_expired() && may_have_written))
+    }
+
     /// Withholds the client's output until the lease is renewed.
     #[cold]
     pub fn withhold_output(&mut self, client: &mut Client) {

@@ -52,8 +52,11 @@ pub(super) fn check_replication_state(
     let settings = &server.config.replication;
     let writes = flags.contains(Flags::WRITE);
     let Some(upstream) = &server.replication.upstream else {
-        if server.ownership.lease.is_expired() && server.needs_lease(session, flags) {
-            return Err(server.ownership.lease.error());
+        let lease = &server.ownership.lease;
+        // A script that began under the lease cannot pause, so its reply waits for the renewal instead.
+        let lacks_lease = if session.is_script { lease.is_lost() } else { lease.is_expired() };
+        if lacks_lease && server.needs_lease(session, flags) {
+            return Err(lease.error());
         }
         let required_replicas = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);
         if writes && server.count_good_replicas() < required_replicas {
