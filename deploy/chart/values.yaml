@@ -72,7 +72,7 @@ service:
 # this is turned on or off. Leave it off for clients that use the port as their Sentinel.
 redisPort:
   enabled: false
-  # How many seconds a request waits for an unavailable primary.
+  # How many seconds a request waits for an unavailable primary. For every port, 5 grows with cluster-node-timeout.
   timeout: 5
 
 # The Service RELEASE-cache: all shards as one server, for caches and sessions. It requires cluster.enabled.

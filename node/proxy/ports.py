@@ -15,10 +15,11 @@ from pycluster.node._engine import Proxy
 from pycluster.node.proxy.affinity import LocalNode
 from pycluster.node.proxy.load_monitor import LoadMonitor
 from pycluster.node.proxy.routes import Routes
-from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
+from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT, ProxyConfig, ProxyPort
 from pycluster.node.proxy.takeover import Channels, service_of
 from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.sockets.client_sockets import port_of
+from pycluster.runtime.sockets.tcp_links import link_timeout_s
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +36,7 @@ class _Running:
 
     port: ProxyPort
     workers: int
+    timeout_ms: int
     proxy: Proxy
     load: LoadMonitor
 
@@ -85,7 +87,9 @@ class ProxyPorts:
             self._draining = [
                 self._running.pop(number)
                 for number, each in [*self._running.items()]
-                if each.port not in config.ports or each.workers != config.workers
+                if each.port not in config.ports
+                or each.workers != config.workers
+                or each.timeout_ms != effective_timeout_ms(each.port, config)
             ]
             replaced, successors = {service_of(each.port) for each in self._draining}, {}
             with ExitStack() as stack:
@@ -140,7 +144,7 @@ class ProxyPorts:
             each.proxy.configure(self._config.settings[each.port.plain_port], secret=self._config.secret)
 
     def _start(self, port: ProxyPort, predecessor: socket.socket | None) -> None:
-        config = self._config
+        config, timeout_ms = self._config, effective_timeout_ms(port, self._config)
         proxy = Proxy(
             port=port.port,
             sockets=[each.fileno() for each in self._sockets if port_of(each) == port.port],
@@ -149,7 +153,7 @@ class ProxyPorts:
             database=port.database,
             is_sharded=not port.plain_port,
             splits_transactions=port.splits_transactions,
-            timeout_ms=port.timeout_ms,
+            timeout_ms=timeout_ms,
             workers=config.workers,
         )
         proxy.configure(config.settings[port.plain_port], secret=config.secret)
@@ -157,7 +161,7 @@ class ProxyPorts:
         if predecessor is not None:
             proxy.expect_clients(self.expected_clients.pop(port.port, 0))
         proxy.start(None if predecessor is None else predecessor.fileno())
-        self._running[port.port] = _Running(port, config.workers, proxy, LoadMonitor(proxy))
+        self._running[port.port] = _Running(port, config.workers, timeout_ms, proxy, LoadMonitor(proxy))
         log.info("serving port %d", port.port)
 
     def _update_routes(self) -> None:
@@ -170,6 +174,14 @@ class ProxyPorts:
             for each in self._draining:
                 tasks.start_soon(_drain_port, each, successors.get(service_of(each.port)))
         self._draining = []
+
+
+def effective_timeout_ms(port: ProxyPort, config: ProxyConfig) -> int:
+    """Return a port's timeout. The default outlasts a short network fault and the failover of a lost host."""
+    if port.timeout_ms != TIMEOUT_MS_DEFAULT:
+        return port.timeout_ms
+    node_timeout_ms = int(config.settings[port.plain_port].get("cluster-node-timeout", 0))
+    return max(TIMEOUT_MS_DEFAULT, round(1_000 * link_timeout_s(node_timeout_ms)))
 
 
 async def _drain_port(running: _Running, successor: socket.socket | None) -> None:

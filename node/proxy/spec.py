@@ -8,6 +8,7 @@ import attrs
 CONTROL_SOCKET_NAME = "proxy.sock"
 """The socket in the cluster directory on which the proxy receives its configuration and reports its stats."""
 TIMEOUT_MS_DEFAULT = 5_000
+"""Stored configurations and the Helm chart spell out this default. A longer link timeout extends it."""
 WORKERS_DEFAULT = 1
 DERIVED_WORKERS_MAX = 8
 WORKERS_MAX = 256

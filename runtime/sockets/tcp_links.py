@@ -41,7 +41,12 @@ class LinkTimeout:
     @classmethod
     def seconds(cls) -> float:
         """Return the timeout."""
-        return min(cls.node_timeout_ms / 1_000 + TIMEOUT_MARGIN_S, TIMEOUT_S_MAX)
+        return link_timeout_s(cls.node_timeout_ms)
+
+
+def link_timeout_s(node_timeout_ms: int) -> float:
+    """Return the link timeout for this `cluster-node-timeout`."""
+    return min(node_timeout_ms / 1_000 + TIMEOUT_MARGIN_S, TIMEOUT_S_MAX)
 
 
 async def open_tcp_link(host: str, port: int) -> trio.SocketStream:

@@ -72,7 +72,8 @@ def test_replica_that_failed_to_apply_commands_gets_all_data(
 
 
 def test_acknowledged_writes_resume_with_a_restarted_replica(command_line: CommandLine) -> None:
-    port, problem = _start(command_line, "--replicas 1 --consistency acknowledged"), "cannot accept writes"
+    port = _start(command_line, "--replicas 1 --consistency acknowledged --ack-timeout 1000")
+    problem = "cannot accept writes"
     with redis.Redis(port=port) as primary:
         command_line.kill_supervisor()
         os.kill(command_line.pids()[str(port + 1)], signal.SIGKILL)

@@ -1,8 +1,12 @@
 //! Replication settings.
 
+use pycluster_system::tcp_liveness::link_timeout;
+
 use super::Config;
 
 const BACKLOG_BYTES_DEFAULT: u64 = 10 << 20;
+/// A port's default timeout is the link timeout. `NOACK` must arrive earlier, because it names the cause.
+const ACK_TIMEOUT_LEAD_MS: i64 = 1_000;
 
 /// When the reply to a write is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +41,7 @@ pub struct ReplicationSettings {
     pub(crate) announce_port: i64,
     pub consistency: Consistency,
     /// The number of replicas that must acknowledge a write before its reply is sent, and the timeout for
-    /// those acknowledgements in milliseconds.
+    /// those acknowledgements in milliseconds (0 derives it from the node timeout).
     pub ack_replicas: i64,
     pub ack_timeout_ms: i64,
 }
@@ -60,12 +64,21 @@ impl Default for ReplicationSettings {
             announce_port: 0,
             consistency: Consistency::Eventual,
             ack_replicas: 1,
-            ack_timeout_ms: 1_000,
+            ack_timeout_ms: 0,
         }
     }
 }
 
 impl Config {
+    /// Returns the effective `ack-timeout`. The default outlasts a short network fault and TCP's recovery.
+    #[inline]
+    pub fn ack_timeout_ms(&self) -> i64 {
+        match self.replication.ack_timeout_ms {
+            0 => link_timeout().as_millis() as i64 - ACK_TIMEOUT_LEAD_MS,
+            timeout_ms => timeout_ms,
+        }
+    }
+
     /// Returns the effective size of the replication backlog. The backlog counts towards `maxmemory`, so the
     /// default size is capped at a quarter of `maxmemory`, and any other size at half of `maxmemory`.
     #[inline]

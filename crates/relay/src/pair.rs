@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
-use pycluster_system::tcp_liveness::{configure_link, is_stalled, reset_on_close};
+use pycluster_system::tcp_liveness::{configure_link, is_stalled, link_timeout, reset_on_close};
 use rustix::io::Errno;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, connect, recv, send, socket_with, sockopt,
@@ -16,7 +16,7 @@ use crate::handshake::{self, HandshakeResponse};
 use crate::routes::Primary;
 use crate::tunnel::Tunnel;
 
-/// How long a client waits for a primary before it gets a LOADING error.
+/// How long a client waits for a primary before it gets a LOADING error. A longer link timeout extends it.
 const PRIMARY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Initial delay before retrying a primary that has not accepted the client. The delay doubles with each
 /// attempt.
@@ -122,7 +122,7 @@ impl ConnectionPair {
 
     /// Makes as much progress as possible without blocking.
     pub(crate) fn serve(&mut self, buffer: &mut [u8], now: Instant) -> NextAction {
-        let deadline = self.accepted_at + PRIMARY_WAIT_TIMEOUT;
+        let deadline = self.accepted_at + PRIMARY_WAIT_TIMEOUT.max(link_timeout());
         if self.is_awaiting_primary() {
             if now >= deadline {
                 return self.reject(if self.primary.is_some() {

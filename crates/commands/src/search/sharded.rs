@@ -15,6 +15,7 @@ use super::{local, queries};
 use crate::call::{Call, CommandResult};
 
 /// How long a command waits for an unavailable shard, in addition to its `TIMEOUT` or `search-timeout`.
+/// On several hosts, a longer node timeout extends it.
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 const IN_TRANSACTION_ERROR: CommandError = CommandError::from_static(
@@ -100,6 +101,7 @@ fn start(call: &mut Call<'_>, task: Task) -> CommandResult {
     }
     let time_limit = if let Task::Query(_, limit) = &task { *limit } else { local::time_limit(call, None) };
     let user = &call.session.user;
+    let retry_period = RETRY_PERIOD.max(Duration::from_micros(call.server.remote_delay_us()));
     let job = Job {
         task,
         args: call.args.to_vec(),
@@ -109,7 +111,7 @@ fn start(call: &mut Call<'_>, task: Task) -> CommandResult {
             secrets: call.server.access.internal_secret.clone(),
             tls: call.server.link_tls_config(),
         },
-        deadline: Instant::now() + RETRY_PERIOD + time_limit,
+        deadline: Instant::now() + retry_period + time_limit,
         is_retried_by_proxy: call.session.flags.contains(SessionFlags::PROXY_LINK)
             && call.spec.flags.contains(Flags::READONLY),
     };

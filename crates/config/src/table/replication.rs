@@ -54,7 +54,7 @@ pub(super) const TABLE: &[Setting] = &[
     )
     .tags(&[Tag::Failover, Tag::Uniform]),
     integer!("ack-replicas", replication.ack_replicas, 1, 255).tags(&[Tag::Failover, Tag::Uniform]),
-    integer!("ack-timeout", replication.ack_timeout_ms, 1, INT_MAX).with_unit("ms"),
+    integer!("ack-timeout", replication.ack_timeout_ms, 0, INT_MAX).with_unit("ms"),
     noop_setting("dual-channel-replication-enabled", "no", AllowedValues::Flag),
     noop_setting(
         "propagation-error-behavior",

@@ -62,7 +62,7 @@ impl Server {
         if !is_write && self.is_confirmed(offset, durability) {
             return;
         }
-        let timeout_us = self.config.replication.ack_timeout_ms as u64 * 1_000;
+        let timeout_us = self.config.ack_timeout_ms() as u64 * 1_000;
         let deadline_us = (self.now.monotonic_us + timeout_us).next_multiple_of(DEADLINE_STEP_US);
         let mark = DeferredReply {
             start: session.bytes_out + reply.start as u64,

@@ -19,6 +19,7 @@ use crate::server::Server;
 
 /// How long a subscription's confirmation waits for other nodes to receive the subscription. The limit keeps
 /// a hung node from blocking subscribers. It exceeds the time that a new bus waits for connecting hosts.
+/// On several hosts, a longer node timeout extends it.
 const SUBSCRIPTION_TIMEOUT_US: u64 = 3_000_000;
 
 /// How long FLUSHALL waits for a dump without the flushed keys. A hung disk or another running snapshot can
@@ -198,7 +199,7 @@ impl Server {
     pub fn defer_subscribe_reply(&mut self, session: &mut Session, from_bytes: usize) {
         let Some(offset) = self.pubsub.announcements.unacked_sequence() else { return };
         let start = session.bytes_out + from_bytes as u64;
-        let deadline_us = self.now.monotonic_us + SUBSCRIPTION_TIMEOUT_US;
+        let deadline_us = self.now.monotonic_us + SUBSCRIPTION_TIMEOUT_US.max(self.remote_delay_us());
         self.waiting.deferred.push(
             session,
             DeferredReply::with_deadline(start, offset, ReleaseCondition::Announced, deadline_us),
@@ -244,7 +245,7 @@ impl Server {
         (before.durable_offset, before.confirmed_subscriptions, before.finished_saves) =
             (on_disk, confirmed_subscriptions, finished_saves);
         let reached = self.reached_offsets();
-        let timeout_ms = self.config.replication.ack_timeout_ms;
+        let timeout_ms = self.config.ack_timeout_ms();
         let mut expired_max = TIMEOUTS_PER_STEP_MAX;
         self.waiting.deferred.next_deadline_us = None;
         for key in std::mem::take(&mut self.waiting.deferred.clients) {

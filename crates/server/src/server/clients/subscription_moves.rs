@@ -21,6 +21,7 @@ use pycluster_store::rdb::SUBSCRIPTIONS_AUX_FIELD;
 use pycluster_store::rdb::read::Loader;
 use pycluster_system::clock::monotonic_us;
 use pycluster_system::log_lines;
+use pycluster_system::tcp_liveness::link_timeout;
 
 use crate::clients::{Session, SessionFlags, WritePause};
 use crate::pubsub::moves::{Cause, MOVE_MARKER, Move, Phase, fingerprint};
@@ -170,6 +171,11 @@ impl Server {
     /// Sets how late the proxies of other hosts may receive new routes, although their host has not failed.
     pub fn set_remote_route_delay(&mut self, delay_ms: u64) {
         self.pubsub.moves.remote_delay_us = delay_ms.saturating_mul(1_000);
+    }
+
+    /// Returns how long another host may be silent before it or its links have failed. Zero on a single host.
+    pub fn remote_delay_us(&self) -> u64 {
+        self.pubsub.moves.remote_delay_us.min(link_timeout().as_micros() as u64)
     }
 
     /// Records whether the shard, which owned `old_slots` until now, has stopped being the home shard.
