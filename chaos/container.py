@@ -1,5 +1,6 @@
 """The service of the Compose file: `pycluster up` as PID 1, behind published ports."""
 
+import os
 import signal
 import subprocess
 import sysconfig
@@ -20,7 +21,7 @@ from pycluster.supervisor.monitoring.connections import control
 
 FIREWALL = "nft"
 REDIS_PORT, CACHE_PORT = 6379, 6380
-ENTRY_POINT = ("pycluster", "up", "--bind", "*")
+ENTRY_POINT = ("env", "--block-signal=TERM", "pycluster", "up", "--bind", "*")
 COMMAND = f"--nodes 6 --replicas 1 --cache 1gb --redis-port {REDIS_PORT} --cache-port {CACHE_PORT}"
 STOP_TIMEOUT_S = 60
 PROCESS_INTERVAL_S = 0.005
@@ -43,13 +44,13 @@ class Container:
 
     def launch(self) -> psutil.Process:
         """Run the entry point, and return PID 1 as soon as it exists. Raises `StartError`."""
-        program = str(Path(sysconfig.get_path("scripts")) / ENTRY_POINT[0])
+        path = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
         # The enclosing boot kills the container if this process crashes.
         prefix = (*self.machine.reboot(self._volume), "unshare", "--pid", "--fork", "--mount-proc")
         with self._output.open("wb") as output:
             self._runtime = subprocess.Popen(
-                [*prefix, program, *ENTRY_POINT[1:], *COMMAND.split(), *self._options],
-                env=move_secrets_to_env({})[0],
+                [*prefix, *ENTRY_POINT, *COMMAND.split(), *self._options],
+                env={**move_secrets_to_env({})[0], "PATH": path},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -144,7 +144,9 @@ def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
     _compare_replicas(stage)
     if _fail_back(deployment):
         stage.load.require_progress(Status.VIOLATED, "no recovery from the switchover back")
-        _compare_replicas(stage)
+        # A full cache is slow to compare, and `memory-restart-primary` covers its switchover.
+        if not event.profile.is_full_cache:
+            _compare_replicas(stage)
     return Circumstances(is_planned=event.is_planned, closes_ports=event.closes_ports)
 
 

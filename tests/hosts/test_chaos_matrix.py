@@ -8,11 +8,12 @@ import pytest
 from support.command_line import pycluster
 from support.tiers import RUN_ALL
 
-from pycluster.chaos.matrix.cells import Result, Status
+from pycluster.chaos.matrix.cells import Cell, Result, Status
 from pycluster.chaos.matrix.database import postgres_problem
 from pycluster.chaos.matrix.deployments import Capabilities, probe_capabilities
 from pycluster.chaos.matrix.events import EVENTS
-from pycluster.chaos.matrix.runner import run_matrix
+from pycluster.chaos.matrix.ports import Port
+from pycluster.chaos.matrix.runner import exclusion, run_matrix
 from pycluster.chaos.matrix.selection import Selection
 from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.matrix.workloads.postgres import FollowedRows
@@ -47,6 +48,18 @@ def test_seeded_sample_of_events_violates_no_invariant() -> None:
     sampled = ",".join(name for name in events if name not in CLIENT_LIMIT_EVENTS)
     count = "3" if RUN_ALL else "1"
     assert _run_matrix("--events", sampled, "--sample", count, "--seed", "66") >= len(WORKLOADS)
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    "event", ["acknowledged-container-early-stop", "reboot-late-interface", "reboot-clock-behind"]
+)
+def test_history_is_linearizable_through_faults_at_startup(event: str) -> None:
+    cell = Cell("registers", Port.REDIS, event)
+    if skipped := exclusion(cell, probe_capabilities(single_host=False)):
+        pytest.skip(skipped.reason)
+    assert _run_matrix("--cell", str(cell)) == 1
 
 
 @pytest.mark.extended

@@ -211,6 +211,8 @@ _WITHOUT_FULL_CACHE = {
     *("full-memory", "drain-host"),
     # Idle connections use no memory worth measuring.
     *("maxclients", "descriptors"),
+    # These processes neither hold nor forward the cache's data.
+    *(name for name in _UNCOMPRESSED if "relay" in name or "metrics" in name),
     # The small disks are in a tmpfs, where a full sync keeps both copies in memory.
     *(name for name, event in _UNCOMPRESSED.items() if event.needs_disks),
     *(name for name, event in _UNCOMPRESSED.items() if Port.CACHE not in event.ports),

@@ -1,7 +1,9 @@
 """Settings and users that a client changes at a plain port or a proxy port, which must survive all events."""
 
 import threading
+from weakref import WeakKeyDictionary
 
+from pycluster.chaos.matrix.deployments import Deployment
 from pycluster.chaos.matrix.invariants import Register, ViolationError
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, Workload
@@ -17,6 +19,8 @@ _SETTINGS = {
 # The cluster commits one change at a time. On a slow machine, concurrent changes would time out in its queue,
 # and their retries would keep that queue full.
 _CHANGE_LOCK = threading.Lock()
+_CHANGED: WeakKeyDictionary[Deployment, dict[Port, Register]] = WeakKeyDictionary()
+"""Events that share a cluster also share its changes, which cost as much CPU time as the rest of an event."""
 
 
 class Settings(Workload):
@@ -26,19 +30,22 @@ class Settings(Workload):
     needs_admin = True
 
     def prepare(self) -> None:
-        with _CHANGE_LOCK:
-            self._make_changes()
-
-    def _make_changes(self) -> None:
         self._client, self._name = self.connect(protocol=2), _SETTINGS[self.port]
-        self._setting = Register(self._name)
-        value = str(self.rng.randrange(100_000, 1_000_000))
-        with self._setting.writing(value):
+        self._kept, self._deleted = f"kept-{self.port}", f"deleted-{self.port}"
+        with _CHANGE_LOCK:
+            changed = _CHANGED.setdefault(self.deployment, {})
+            if self.port not in changed:
+                changed[self.port] = self._make_changes()
+            self._setting = changed[self.port]
+
+    def _make_changes(self) -> Register:
+        setting, value = Register(self._name), str(self.rng.randrange(100_000, 1_000_000))
+        with setting.writing(value):
             self._client.execute("CONFIG", "SET", self._name, value)
-        self._kept, self._deleted = f"kept-{self.port}-{value}", f"deleted-{self.port}-{value}"
         for user in (self._kept, self._deleted):
             self._client.execute("ACL", "SETUSER", user, "off")
         self._client.execute("ACL", "DELUSER", self._deleted)
+        return setting
 
     def step(self) -> None:
         self._setting.check(self._client.execute("CONFIG", "GET", self._name)[1])
