@@ -16,6 +16,7 @@ from pycluster.supervisor.changes.checks.guarantees import (
 from pycluster.supervisor.changes.cluster_wide_change import validate_cluster_settings
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import facts_among
 from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
@@ -36,7 +37,7 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     """Return the plan that the hosts accept, and its impact. Blocks; raises `SupervisorError`."""
     cluster_map = plan.seen.cluster_map
     if plan.seen.joiner and cluster_map:
-        return plan, predict_new_replicas(plan.config, plan.config.nodes, cluster_map)
+        return plan, _predict_join(plan.config, cluster_map)
     losses: list[str] = []
     decompression = []
     if plan.seen.is_running and cluster_map:
@@ -98,3 +99,15 @@ def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]
     if before.settings.get(COMPRESSION_SETTING) == after.settings.get(COMPRESSION_SETTING):
         nodes = [each for each in nodes if starts_with_compression(directory, before, each)]
     return predict_decompression(directory, before, after, nodes)
+
+
+def _predict_join(config: ClusterConfig, cluster_map: ClusterMap) -> Impact:
+    """Predict the effect of a joining host's replicas. Its generated certificate does not exist yet."""
+    if not config.makes_certificates:
+        return predict_new_replicas(config, config.nodes, cluster_map)
+    # Imported lazily to keep startup fast.
+    from pycluster.runtime.own_certificate import passing_certificate
+
+    with passing_certificate(config.bus_secret) as files:
+        config = attrs.evolve(config, settings={**config.settings, **files})
+        return predict_new_replicas(config, config.nodes, cluster_map)
