@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 OLDER_VERSION_ERROR = "it runs an older version that does not support this request"
 REPLY_TIMEOUT_S = 5.0
-"""Timeout for another host's reply."""
+"""Timeout for the connection to another host, and again for its reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024
 """Limits a history reply, so that it fits in one frame."""
 
@@ -103,8 +103,10 @@ class HostQueryHandler:
         if connect is None:
             return _error_reply(query, "the query was addressed to a different host")
         try:
-            with trio.fail_after(REPLY_TIMEOUT_S):
+            with trio.fail_after(REPLY_TIMEOUT_S) as timeout:
                 async with await connect(query.host_id) as stream:
+                    # The peer may wait for nearly the full timeout, so the handshakes must not count.
+                    timeout.deadline = trio.current_time() + REPLY_TIMEOUT_S
                     await stream.send(encode(RequestOrigin()))
                     await stream.send(encode(query))
                     frame = await stream.receive()
