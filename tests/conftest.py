@@ -58,6 +58,9 @@ def pytest_configure(config: pytest.Config) -> None:
         "behaviour",
     )
     config.addinivalue_line(
+        "markers", "without(*parts, reason): omits `tls`, `password` or `user` from a multi-host test's setup"
+    )
+    config.addinivalue_line(
         "markers", "sample(cases=N or share=P): only a seeded sample runs without `scripts/test --all`"
     )
 

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import Any, Self
 
 import redis
+from hosts.machines import PORT, Host
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from support.tiers import LOAD_PAUSE_S
@@ -22,6 +23,14 @@ Address = tuple[str, int]
 SOCKET_TIMEOUT_S = 0.3
 LONG_TIMEOUTS = Settings(timeout_s=60, connect_timeout_s=10, retries_max=1_000)
 """Generous timeouts for a loaded machine, for tests that do not measure latency."""
+
+
+@contextmanager
+def cluster_client(seed: Host, **options: Any) -> Iterator[Any]:
+    """Yield an application's `Cluster`. The block runs on the client machine."""
+    options = {**LONG_TIMEOUTS, **seed.cluster_options, **options}
+    with seed.setup.client_machine.in_namespace(), Cluster(seed.machine.address, PORT, **options) as client:
+        yield client
 
 
 class BackgroundClient(ABC):
@@ -50,14 +59,14 @@ class BackgroundClient(ABC):
 class Counter(BackgroundClient):
     """Increments a key and reads it back. Stops at the first error."""
 
-    def __init__(self, machine: Machine, address: Address) -> None:
-        super().__init__(machine)
-        self._address = address
+    def __init__(self, seed: Host) -> None:
+        super().__init__(seed.setup.client_machine)
+        self._seed = seed
         self.errors: list[Exception] = []
         self.count = 0
 
     def _work(self) -> None:
-        with Cluster(*self._address, **LONG_TIMEOUTS) as client:
+        with cluster_client(self._seed) as client:
             while not self._should_stop and not self.errors:
                 try:
                     client.set("count", self.count + 1)

@@ -4,10 +4,10 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
+from hosts.checklist import Setup
 from hosts.logs import log_excerpt
 from hosts.machines import Host, wait_for_replicas
 from hosts.runbook import PORTS_AND_CACHE, Runbook
-from support.command_line import CommandLine
 
 from pycluster.chaos.namespaces import Lan
 
@@ -26,9 +26,9 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 @pytest.fixture(scope="session")
 def lan() -> Iterator[Lan]:
-    """Four machines: three for hosts and one for clients."""
+    """Five machines: four for hosts, and the last for clients."""
     try:
-        network = Lan(4)
+        network = Lan(5)
     except OSError as exc:
         pytest.skip(f"network namespaces are not permitted here ({exc})")
     with network:
@@ -39,9 +39,9 @@ def lan() -> Iterator[Lan]:
 def hosts(lan: Lan, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[Host, ...]]:
     """Three hosts that have not been started. Their remaining processes are killed after the test."""
     request.node.stash[LOG_FOLDER] = tmp_path
+    setup = Setup.for_test(request.node, lan.machines[-1])
     yield tuple(
-        Host(machine, CommandLine(tmp_path / f"host-{number}", tuple(machine.command_prefix)))
-        for number, machine in enumerate(lan.machines[:3])
+        Host(each, tmp_path / f"host-{number}", setup) for number, each in enumerate(lan.machines[:3])
     )
     for machine in lan.machines[:3]:
         machine.kill_all()
@@ -54,7 +54,7 @@ def runbook(
     """Four hosts that have not been started, for the procedures of the guides."""
     # Omit the test's name, which would make the paths too long for Unix sockets.
     folder = request.node.stash[LOG_FOLDER] = tmp_path_factory.mktemp("runbook")
-    yield Runbook(lan, folder)
+    yield Runbook(lan, folder, Setup.for_test(request.node, lan.machines[-1]))
     for machine in lan.machines:
         machine.kill_all()
 
@@ -64,7 +64,7 @@ def single_host(runbook: Runbook) -> Host:
     """The first host of `runbook`, filled, with one replica per shard and without a bus port."""
     host = runbook.hosts[0]
     options = f"--nodes 2 --replicas 1 --requirepass-file password {PORTS_AND_CACHE}"
-    runbook.run(host, f"pycluster up --detach --bind 10.0.0.1 {options}")
+    runbook.found(host, f"pycluster up --detach --bind 10.0.0.1 {options}")
     wait_for_replicas(host, 1)
     runbook.fill(host)
     return host

@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 from pathlib import Path
 
+from hosts.checklist import PASSWORD, Setup
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from hosts.runbook import CACHE_PORT, REDIS_PORT
 from support.certificates import Authority
-from support.command_line import CommandLine
 from support.waiting import POLL_INTERVAL_S_MAX, WAIT_TIMEOUT_S
 
 from pycluster.chaos.namespaces import Lan
@@ -30,9 +30,10 @@ class DiagnosedCluster:
     def __init__(self, lan: Lan, folder: Path) -> None:
         self.lan = lan
         self.authority = Authority.make(folder / "ca")
+        *machines, client_machine = lan.machines
+        setup = Setup(client_machine)
         self.hosts = [
-            Host(each, CommandLine(folder / str(number) / "data", tuple(each.command_prefix)))
-            for number, each in enumerate(lan.machines)
+            Host(each, folder / str(number) / "data", setup) for number, each in enumerate(machines)
         ]
         for host in self.hosts:
             host.folder.mkdir()
@@ -93,7 +94,7 @@ class DiagnosedCluster:
     def apply(self, finding: dict[str, str]) -> None:
         """Run the command of a finding on the faulty host."""
         for command in finding["command"].split(" && "):
-            self.faulty.cli.shell(command)
+            self.faulty.cli.shell(command, stdin=PASSWORD)
 
 
 def _wait_for_findings(

@@ -1,51 +1,66 @@
 """Cluster hosts, each on a separate simulated machine."""
 
+import base64
 import signal
+import socket
+import ssl
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 import attrs
 import redis
+from hosts.checklist import Setup, client_context, connection_class
 from support.command_line import CommandLine, pycluster
-from support.waiting import wait_until
+from support.retries import NO_RETRY
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
+from pycluster.chaos import hosts as chaos_hosts
 from pycluster.chaos.boot import record_holder
-from pycluster.chaos.hosts import load_persistent_state
+from pycluster.chaos.faults import paused
 from pycluster.chaos.namespaces import Machine
-from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
-PORT, BUS_PORT = 7000, 17000
+PORT, BUS_PORT = chaos_hosts.PORT, chaos_hosts.BUS_PORT
 
 
-@attrs.define(eq=False)
-class Host:
-    """A machine and the CLI for its part of the cluster."""
+class Host(chaos_hosts.Host):
+    """Adds a test's CLI and clients to the host of the chaos matrix and the benchmarks."""
 
-    machine: Machine
-    cli: CommandLine
+    def __init__(self, machine: Machine, path: Path, setup: Setup) -> None:
+        super().__init__(machine, path)
+        self.setup = setup
+        self.cli = CommandLine(path, tuple(machine.command_prefix))
 
-    def up(self, *args: str) -> None:
-        """Start the host in the background."""
-        location_args = ("--bind", self.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
-        self.cli.succeed("up", "--detach", *location_args, *args)
+    up = chaos_hosts.Host.start
 
-    def join(self, other: "Host", *args: str) -> None:
-        """Start the host and join the cluster of `other`."""
-        secret = str(other.cli.path / "secret")
-        self.up("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *args)
+    def _launch(self, *options: str) -> None:
+        """Detach the supervisor, so that a test can replace it. A new cluster gets the options of `setup`."""
+        is_new = "--join" not in options and self.directory.load_config() is None
+        self.cli.succeed("up", "--detach", *options, *(self.setup.missing_options(options) if is_new else ()))
+
+    def stop(self) -> None:
+        """Run `down`."""
+        self.cli.succeed("down")
+
+    def with_cli(self, cli: CommandLine) -> "Host":
+        """Return a host on the same machine with another installation or directory."""
+        host = Host(self.machine, cli.path, self.setup)
+        host.cli = cli
+        return host
 
     def power_cut(self) -> None:
         """Kill all processes, and boot with a new boot clock, new process IDs and an empty `/tmp`.
 
         This replaces `cli`. The pid records of the new boot are valid only for commands that `cli` runs.
         """
-        self.cli = attrs.evolve(self.cli, command_prefix=self.machine.reboot(self.folder))
+        super().power_cut()
+        self.cli = attrs.evolve(self.cli, command_prefix=self._supervisor.command_prefix)
 
     def process(self, record: Path) -> ProcessIdentity | None:
         """Return the process that holds a pid record, also after a `power_cut`."""
@@ -56,23 +71,75 @@ class Host:
         """The working directory of `cli.shell`."""
         return self.cli.path.parent
 
-    @property
-    def cluster_map(self) -> ClusterMap:
-        """The committed cluster map that this host's bus has persisted."""
-        return load_persistent_state(self.cli.path).committed_map
+    def tls_context(self, port: int = PORT) -> ssl.SSLContext | None:
+        """Return the context for the clients of a port, or None in a test without TLS."""
+        if not self.setup.has_tls:
+            return None
+        config = self.cli.config
+        is_relayed = port in (*config.port_numbers("plain"), *config.port_numbers("memcached"))
+        return client_context(config.settings, is_generated=config.makes_certificates, is_relayed=is_relayed)
 
     @property
-    def host_id(self) -> str:
-        """The host's ID in the cluster map."""
-        return load_persistent_state(self.cli.path).host_id
+    def cluster_options(self) -> dict[str, Any]:
+        """An application's arguments for `Cluster`."""
+        return self.setup.login() | {"ssl_context": self.tls_context()}
+
+    @property
+    def redis_options(self) -> dict[str, Any]:
+        """An application's arguments for redis-py, if the certificates are generated."""
+        return self.setup.login() | {"ssl": True, "ssl_ca_certs": str(self.cli.path / "tls/ca.crt")}
+
+    def client(self, port: int, *, is_admin: bool = False, is_local: bool = False, **options: Any) -> Any:
+        """Return a redis-py client that connects on demand and does not retry.
+
+        Args:
+            port: A port of this host.
+            is_admin: Whether to log in as the default user, instead of as the application.
+            is_local: Whether to connect in plaintext from this host, which works even if it is isolated.
+            options: Further arguments for redis-py.
+        """
+        defaults = {"socket_timeout": WAIT_TIMEOUT_S, "retry": NO_RETRY}
+        return self._client(port, defaults | options, is_admin=is_admin, is_local=is_local)
+
+    def connect(self, port: int, *, is_admin: bool = False, is_local: bool = False, **options: Any) -> Any:
+        """Return a connected `client` that decodes replies and has redis-py's default retries."""
+        defaults = {"socket_timeout": 5, "decode_responses": True}
+        client = self._client(port, defaults | options, is_admin=is_admin, is_local=is_local)
+        client.ping()
+        return client
+
+    def _client(self, port: int, options: dict[str, Any], *, is_admin: bool, is_local: bool) -> Any:
+        client = redis.Redis(self.machine.address, port, **self.setup.login(is_admin=is_admin) | options)
+        origin = (self.machine, None) if is_local else (self.setup.client_machine, self.tls_context(port))
+        client.connection_pool.connection_class = connection_class(*origin)
+        return client
+
+    def open_socket(self, port: int, *, is_local: bool = False) -> socket.socket:
+        """Connect from the client machine or from this host, without a login."""
+        address, context = self.machine.address, self.tls_context(port)
+        with (self.machine if is_local else self.setup.client_machine).in_namespace():
+            plain = socket.create_connection((address, port), WAIT_TIMEOUT_S)
+        return context.wrap_socket(plain, server_hostname=address) if context else plain
+
+    def fetch(self, port: int, path: str, login: str = "", *, is_local: bool = False) -> tuple[int, str]:
+        """Return the status and body of a GET. `login` is `USER:PASSWORD`.
+
+        Only a local request gets the reasons from `/ready`.
+        """
+        headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"} if login else {}
+        with closing(HTTPConnection(self.machine.address, port)) as connection:
+            connection.sock = self.open_socket(port, is_local=is_local)
+            connection.request("GET", path, headers=headers)
+            reply = connection.getresponse()
+            return reply.status, reply.read().decode()
 
     def node(self, index: int = 0) -> Any:
-        """Return a client for one of the host's nodes, connected from the same machine."""
-        return self.machine.run(lambda: connect(self.machine.address, PORT + index))
+        """Return an administrator's client for one of the host's nodes, connected from the same machine."""
+        return self.connect(PORT + index, is_admin=True, is_local=True)
 
-    def set(self, key: str, value: str) -> str:
-        """Set a key on the local node that serves it. Return "" on success, or else the nodes' errors."""
-        return self._try_nodes(lambda node: node.set(key, value))[1]
+    def set(self, key: str, value: str, *, is_local: bool = False) -> str:
+        """Set a key on this host's node that serves it. Return "" on success, or else the nodes' errors."""
+        return self._try_nodes(lambda node: node.set(key, value), is_local=is_local)[1]
 
     def set_once_writable(self, key: str, value: str) -> None:
         """Set a key. On a busy machine, even a healthy host can briefly lack its lease or time out an ack."""
@@ -84,15 +151,23 @@ class Host:
         assert not error, error
         return None if value is None else str(value)
 
-    def _try_nodes(self, request: Callable[[Any], Any]) -> tuple[Any, str]:
+    def _try_nodes(self, request: Callable[[Any], Any], *, is_local: bool = False) -> tuple[Any, str]:
         errors = []
         for index in range(len(self.cli.config.nodes)):
             try:
-                return request(self.node(index)), ""
+                with self.connect(PORT + index, is_local=is_local) as node:
+                    return request(node), ""
             except (redis.ResponseError, redis.ConnectionError) as exc:
                 # The key belongs to another node, or this node is restarting.
                 errors.append(str(exc))
         return None, "; ".join(errors)
+
+
+def power_cut(*hosts: Host) -> None:
+    """Reboot `hosts`. Their processes are suspended first, so that none can react."""
+    with paused(*(process for host in hosts for process in host.machine.processes())):
+        for host in hosts:
+            host.power_cut()
 
 
 @contextmanager

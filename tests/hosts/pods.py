@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import attrs
+import psutil
 from support.chart import Objects
 from support.waiting import wait_until
 
@@ -37,6 +38,7 @@ class Container:
     environment: Mapping[str, str]
     hosts_file: Path
     machine: Machine
+    boot_prefix: tuple[str, ...] = ()
 
     @classmethod
     def make(cls, name: str, pod: Mapping[str, Any], objects: Objects, root: Path, machine: Machine) -> Self:
@@ -82,6 +84,10 @@ class Container:
                 files = secret_values(objects, volume["secret"]["secretName"])
             for key, text in files.items():
                 (folder / key).write_text(self.translate(text))
+
+    def rebooted(self) -> Self:
+        """Reboot the machine, and return the container for the new boot."""
+        return attrs.evolve(self, boot_prefix=self.machine.reboot(self.folders["/data"]))
 
     def run(self) -> subprocess.Popen[bytes]:
         """Start the container's process in its own session, which gives it its own share of CPU time."""
@@ -143,7 +149,7 @@ class Container:
         """
         mount_hosts_file = 'mount --bind "$0" /etc/hosts && exec "$@"'
         inside = ["unshare", "--mount", "sh", "-c", mount_hosts_file, str(self.hosts_file)]
-        return [*self.machine.command_prefix, *inside, *map(self.translate, args)]
+        return [*(self.boot_prefix or self.machine.command_prefix), *inside, *map(self.translate, args)]
 
 
 def secret_values(objects: Objects, secret: str) -> dict[str, str]:
@@ -180,6 +186,10 @@ def start(pods: Sequence[Container]) -> list[subprocess.Popen[bytes]]:
 def stop(*processes: subprocess.Popen[bytes]) -> None:
     """Stop containers concurrently with SIGTERM, as Kubernetes does."""
     for process in processes:
-        process.send_signal(signal.SIGTERM)
+        if process.poll() is None:
+            parent = psutil.Process(process.pid)
+            # After a reboot, `nsenter` remains the container's parent, and forwards no signal.
+            children = parent.children() if parent.name() == "nsenter" else []
+            (children or [parent])[0].send_signal(signal.SIGTERM)
     for process in processes:
         process.wait(STOP_TIMEOUT_S)

@@ -2,22 +2,20 @@
 
 import random
 import re
+import shlex
 import shutil
-import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
 import redis
-from hosts.machines import Host, wait_for_placement
+from hosts.checklist import PASSWORD, Setup
+from hosts.machines import Host, power_cut, wait_for_placement
 from support.advice import wait_for_report
-from support.command_line import CommandLine
-from support.retries import NO_RETRY
-from support.waiting import WAIT_TIMEOUT_S, wait_until
+from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import SUBNET, Lan
 from pycluster.chaos.replicas.comparison import compare_cluster
@@ -29,7 +27,7 @@ Test = TypeVar("Test", bound=Callable[..., None])
 
 REDIS_PORT, CACHE_PORT = 6379, 6380
 PORTS_AND_CACHE = f"--redis-port {REDIS_PORT} --cache-port {CACHE_PORT} --cache 64mb"
-"""The options of `up` that every runbook's cluster has, in addition to a password."""
+"""The options of `up` that every runbook's cluster has, in addition to those of its `Setup`."""
 AUTO_PLACEMENT = "--nodes 2 --placement auto --replicas 1"
 
 VALUE_BYTES = 8_000
@@ -48,31 +46,29 @@ def sampled(test: Test) -> Test:
 
 
 class Runbook:
-    """Hosts with a Redis port, a cache port, a password and a full cache.
+    """Hosts with the production checklist's setup, a Redis port, a cache port and a full cache.
 
     Each host has a working directory with the files `password` and `secret`, and the default cluster
     directory. A procedure that changes the password or gives up data must update the attributes.
 
     Attributes:
-        password: The password that must work.
+        setup: The credentials that must work, and the client machine.
         revoked_passwords: The passwords that must not work.
         keys: The keys that each port must have, with the values of `value_of`.
-        client_options: Further arguments for redis-py, such as those for TLS.
     """
 
-    def __init__(self, lan: Lan, folder: Path) -> None:
+    def __init__(self, lan: Lan, folder: Path, setup: Setup) -> None:
+        self.setup = setup
         self.hosts = tuple(
-            Host(each, CommandLine(folder / f"host{number}" / DIRECTORY_DEFAULT, tuple(each.command_prefix)))
-            for number, each in enumerate(lan.machines, start=1)
+            Host(each, folder / f"host{number}" / DIRECTORY_DEFAULT, setup)
+            for number, each in enumerate(lan.machines[:-1], start=1)
         )
-        self.password = "the-first-password-of-this-cluster"
         self.revoked_passwords: list[str] = []
         self.keys: dict[int, list[str]] = {REDIS_PORT: [], CACHE_PORT: []}
-        self.client_options: dict[str, Any] = {}
         for host in self.hosts:
             host.folder.mkdir()
             (host.folder / "password").touch(0o600)
-            (host.folder / "password").write_text(f"{self.password}\n")
+            (host.folder / "password").write_text(f"{PASSWORD}\n")
 
     def create(self, count: int = 3, options: str = AUTO_PLACEMENT) -> tuple[Host, ...]:
         """Start a cluster on the first `count` hosts, fill it, and return those hosts."""
@@ -94,29 +90,22 @@ class Runbook:
         line = re.sub(r"\b10\.0\.(?:0\.(\d)|(\d)\.1)\b", rf"{SUBNET}.\1\2", line)
         return host.cli.shell(line, stdin=stdin, status=status)
 
+    def found(self, host: Host, line: str) -> str:
+        """Run a guide's command that creates a cluster, with the options of `setup` that it lacks."""
+        args = shlex.split(line)
+        return self.run(host, shlex.join([*args, *self.setup.missing_options(args)]))
+
     def run_in_background(self, host: Host, line: str) -> None:
         """Start a command that stays in the foreground, such as `witness`. It runs until a power cut."""
         self.run(host, f"setsid {line} >> background.log 2>&1 &")
-
-    @contextmanager
-    def client(self, host: Host, port: int, **options: Any) -> Iterator[Any]:
-        """Yield a client that runs on `host` and has the current password."""
-        defaults: dict[str, Any] = {
-            "password": self.password,
-            "socket_timeout": WAIT_TIMEOUT_S,
-            "retry": NO_RETRY,
-        }
-        options = defaults | self.client_options | options
-        with host.machine.in_namespace(), redis.Redis(host.machine.address, port, **options) as client:
-            yield client
 
     def fill(self, *hosts: Host) -> None:
         """Write to the Redis port, fill the cache until it evicts, and save a snapshot on every node."""
         wait_for_placement(*hosts)
         self.keys[REDIS_PORT] = [f"job:{number}" for number in range(JOBS_COUNT)]
-        with self.client(hosts[0], REDIS_PORT) as client:
+        with hosts[0].client(REDIS_PORT) as client:
             client.mset({key: value_of(key) for key in self.keys[REDIS_PORT]})
-        with self.client(hosts[0], CACHE_PORT) as client:
+        with hosts[0].client(CACHE_PORT) as client:
             count = 0
             # The margin fills the other shards after the first has begun to evict.
             while client.dbsize() >= 0.9 * count:
@@ -128,7 +117,7 @@ class Runbook:
 
     def accept_evictions(self, host: Host) -> None:
         """Expect only the cache's remaining keys, after shards have shrunk to fit smaller replicas."""
-        with self.client(host, CACHE_PORT) as client:
+        with host.client(CACHE_PORT) as client:
             remaining = {key.decode() for key in client.scan_iter(count=1_000)}
         kept = [key for key in self.keys[CACHE_PORT] if key in remaining]
         assert len(kept) >= KEPT_SHARE_MIN * len(self.keys[CACHE_PORT])
@@ -138,7 +127,7 @@ class Runbook:
         """Save a snapshot on every node, as a save point eventually would."""
         for host in hosts:
             for plan in host.cli.config.active_nodes:
-                with self.client(host, plan.port) as client:
+                with host.client(plan.port, is_admin=True) as client:
                     wait_until(partial(_try_save, client), f"a snapshot of {plan.name}")
 
     def finish(self, *hosts: Host) -> None:
@@ -151,11 +140,8 @@ class Runbook:
         self.check(*hosts)
 
     def power_cut(self) -> None:
-        """Reboot all hosts. Their processes are suspended first, so that none can react."""
-        for process in [process for host in self.hosts for process in host.machine.processes()]:
-            process.send_signal(signal.SIGSTOP)
-        for host in self.hosts:
-            host.power_cut()
+        """Reboot all hosts at once."""
+        power_cut(*self.hosts)
 
     def start(self, *hosts: Host) -> None:
         """Start `hosts` concurrently, with their stored options."""
@@ -179,7 +165,7 @@ class Runbook:
         for host in hosts:
             self.check_credentials(host)
             for port in self.keys:
-                with self.client(host, port) as client:
+                with host.client(port) as client:
                     assert client.set("probe", "value")
                     client.delete("probe")
 
@@ -187,7 +173,7 @@ class Runbook:
         """Check that the Redis port has every key, that the cache has nearly all, and every value."""
         for port, keys in self.keys.items():
             missing_count = 0
-            with self.client(host, port) as client:
+            with host.client(port) as client:
                 for start in range(0, len(keys), BATCH_KEYS_COUNT):
                     batch = keys[start : start + BATCH_KEYS_COUNT]
                     for key, value in zip(batch, client.mget(batch), strict=True):
@@ -199,11 +185,11 @@ class Runbook:
     def check_credentials(self, host: Host) -> None:
         """Check that every port of `host` requires the current password."""
         for port in (*self.keys, *(plan.port for plan in host.cli.config.active_nodes)):
-            with self.client(host, port) as client:
+            with host.client(port, is_admin=True) as client:
                 assert client.ping()
             for password in (None, *self.revoked_passwords):
                 with (
-                    self.client(host, port, password=password) as client,
+                    host.client(port, is_admin=True, password=password) as client,
                     pytest.raises(redis.AuthenticationError),
                 ):
                     client.ping()

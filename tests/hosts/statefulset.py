@@ -46,6 +46,7 @@ class Release:
     stops: list[tuple[int, int]] = attrs.field(factory=list)
     _templates: dict[int, Container] = attrs.field(factory=dict)
     _processes: dict[int, subprocess.Popen[bytes]] = attrs.field(factory=dict)
+    _boot_prefixes: dict[int, tuple[str, ...]] = attrs.field(factory=dict)
     _terminating: set[int] = attrs.field(factory=set)
 
     def apply(self, values: str) -> None:
@@ -94,12 +95,13 @@ class Release:
             list(pool.map(replace, ordinals))
 
     def cut_power(self, *ordinals: int, loses_volume: bool = False) -> None:
-        """Kill all processes of these pods."""
+        """Reboot the machines of these pods, without starting the pods."""
         with ThreadPoolExecutor(len(self.machines)) as pool:
             list(pool.map(lambda ordinal: self.machines[ordinal].kill_all(), ordinals))
         for ordinal in ordinals:
             self._processes.pop(ordinal).wait()
             pod = self.pods.pop(ordinal)
+            self._boot_prefixes[ordinal] = pod.rebooted().boot_prefix
             if loses_volume:
                 shutil.rmtree(pod.environment["DIRECTORY"])
 
@@ -150,7 +152,8 @@ class Release:
         }
 
     def _start(self, ordinal: int) -> None:
-        self.pods[ordinal] = self._templates[ordinal]
+        prefix = self._boot_prefixes.get(ordinal, ())
+        self.pods[ordinal] = attrs.evolve(self._templates[ordinal], boot_prefix=prefix)
         self._processes[ordinal] = self.pods[ordinal].run()
 
 

@@ -4,10 +4,9 @@ import json
 import re
 
 import pytest
+from hosts.clients import cluster_client
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
-
-from pycluster.client import Cluster
 
 VALUES = {f"key:{number}": str(number).encode() for number in range(20)}
 
@@ -45,7 +44,7 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
         lambda: any(host.is_fenced for host in second.cluster_map.hosts), "the first host to be fenced"
     )
     third.cli.succeed("recover", "--lost", first.machine.address, "--yes")
-    with second.machine.in_namespace(), Cluster(second.machine.address, PORT) as client:
+    with cluster_client(second) as client:
         assert {key: client.get(key) for key in VALUES} == VALUES
 
 

@@ -1,6 +1,6 @@
 """The diagnosis table: every host names the real cause first, names no false one, and has a working remedy.
 
-The tests share one cluster, which is healthy again after each of them.
+Most tests share one cluster, which is healthy again after each of them.
 """
 
 import json
@@ -10,16 +10,16 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
-from http.client import HTTPConnection
+from contextlib import ExitStack, contextmanager
 from itertools import repeat
 from pathlib import Path
 
 import attrs
 import pytest
 import redis
+from hosts.checklist import APPLICATION_LOGIN, PASSWORD
 from hosts.diagnosis import METRICS_PORT, DiagnosedCluster
-from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, connect
+from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, power_cut
 from hosts.runbook import CACHE_PORT, REDIS_PORT
 from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
@@ -37,11 +37,10 @@ pytestmark = pytest.mark.timeout(600)
 row = pytest.mark.sample(share=1 / 10)
 
 
-@pytest.fixture(scope="module")
-def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:
+def run_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:
     with ExitStack() as stack:
         try:
-            lan = stack.enter_context(Lan(3))
+            lan = stack.enter_context(Lan(4))
         except OSError as exc:
             pytest.skip(f"network namespaces are not permitted here ({exc})")
         cluster = DiagnosedCluster(lan, tmp_path_factory.mktemp("causes"))
@@ -53,6 +52,17 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Diagnos
             stack.callback(machine.kill_all)
         cluster.start()
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:
+    yield from run_cluster(tmp_path_factory)
+
+
+@pytest.fixture
+def own_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:
+    """A cluster for a reboot, after which the other tests could not use the recorded process IDs."""
+    yield from run_cluster(tmp_path_factory)
 
 
 @pytest.fixture
@@ -74,10 +84,10 @@ def leaked_connections(host: Host, port: int) -> Iterator[None]:
     """Keep as many connections open as the port accepts."""
     with ExitStack() as stack:
         with host.machine.in_namespace():
-            reply = b"+PONG\r\n"
-            while reply == b"+PONG\r\n":
+            reply = b"+OK\r\n"
+            while reply == b"+OK\r\n":
                 connection = stack.enter_context(socket.create_connection((host.machine.address, port), 30))
-                connection.sendall(b"PING\r\n")
+                connection.sendall("AUTH {username} {password}\r\n".format(**APPLICATION_LOGIN).encode())
                 reply = connection.recv(100)
         assert b"max number of clients" in reply
         yield
@@ -92,12 +102,7 @@ def primary_host(cluster: DiagnosedCluster, plain_port: int = 0) -> Host:
 
 
 def fetch(host: Host, path: str) -> str:
-    with (
-        host.machine.in_namespace(),
-        closing(HTTPConnection(host.machine.address, METRICS_PORT, timeout=30)) as connection,
-    ):
-        connection.request("GET", path)
-        return connection.getresponse().read().decode()
+    return host.fetch(METRICS_PORT, path, f"default:{PASSWORD}", is_local=path == "/ready")[1]
 
 
 @row
@@ -105,7 +110,7 @@ def fetch(host: Host, path: str) -> str:
 def test_maxclients_is_reached(cluster: DiagnosedCluster, port: int) -> None:
     cluster.faulty.cli.succeed("config", "set", "maxclients", "20")
     with leaked_connections(cluster.faulty, port):
-        url = f"redis://{cluster.faulty.machine.address}:{port}"
+        url = f"redis://:{PASSWORD}@{cluster.faulty.machine.address}:{port}"
         assert "max number of clients" in cluster.faulty.cli.shell(
             f"pycluster cli --url {url} PING", status=1
         )
@@ -332,7 +337,7 @@ def test_node_has_lost_its_bus(cluster: DiagnosedCluster) -> None:
     moved = host.cli.path.rename(host.folder / "moved")
     host.cli.path.mkdir()
     (host.cli.path / "nodes").symlink_to(moved / "nodes")
-    cluster.hosts[-1] = Host(host.machine, attrs.evolve(host.cli, path=moved))
+    cluster.hosts[-1] = host.with_cli(attrs.evolve(host.cli, path=moved))
     cluster.faulty.cli.succeed("up", "--detach")
     finding = cluster.expect(
         f"bus-link .*{PORT}: .*wrong primary", symptoms=f"quorum .*no write lease.*restart {PORT}"
@@ -353,14 +358,12 @@ def test_host_is_down(cluster: DiagnosedCluster) -> None:
 
 
 @row
-def test_last_primary_does_not_return_from_a_power_cut(cluster: DiagnosedCluster) -> None:
+def test_last_primary_does_not_return_from_a_power_cut(own_cluster: DiagnosedCluster) -> None:
+    cluster = own_cluster
     missing = primary_host(cluster, REDIS_PORT)
     others = [each for each in cluster.hosts if each != missing]
-    assert missing.machine.run(lambda: connect(missing.machine.address, REDIS_PORT)).set("key", "value")
-    for process in [each for host in cluster.hosts for each in host.machine.processes()]:
-        process.send_signal(signal.SIGSTOP)
-    for host in cluster.hosts:
-        host.machine.kill_all()
+    assert missing.connect(REDIS_PORT).set("key", "value")
+    power_cut(*cluster.hosts)
     with ThreadPoolExecutor() as pool:
         for output in pool.map(lambda host: host.cli.succeed("up", "--detach"), others):
             assert f"reads and writes of port {REDIS_PORT}" in output
@@ -374,3 +377,4 @@ def test_last_primary_does_not_return_from_a_power_cut(cluster: DiagnosedCluster
     # No host can serve the waiting shard, so it is no reason to avoid this host.
     wait_until(lambda: fetch(cluster.hosts[1], "/ready").startswith("ready"), "readiness")
     missing.cli.succeed("up", "--detach")
+    cluster.expect_healthy()

@@ -66,7 +66,7 @@ def test_suspended_or_dead_witness_votes_again(runbook: Runbook) -> None:
 @sampled
 def test_witness_without_its_state_joins_again(runbook: Runbook) -> None:
     first, _second, witness = _start(runbook)
-    witness.machine.kill_all()
+    witness.power_cut()
     (witness.cli.path / STATE_FILE_NAME).unlink()
     down, recover, join, *_sole_host = advised_commands(witness.cli, "bus.state: ", **JOIN)
     runbook.run(witness, down)
@@ -88,7 +88,7 @@ def test_witness_gets_a_zone_label(runbook: Runbook) -> None:
 
 @pytest.mark.extended("the same advice on a host with nodes")
 def test_witness_replaces_its_damaged_certificate(runbook: Runbook) -> None:
-    _first, _second, witness = _start(runbook, "--tls")
+    _first, _second, witness = _start(runbook)
     # A running witness would replace the certificate itself.
     stop_all([_bus(witness)])
     Path(witness.cli.config.settings["tls-cert-file"]).write_text("damaged")

@@ -4,6 +4,7 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from hosts.checklist import PASSWORD
 from hosts.machines import (
     BUS_PORT,
     PORT,
@@ -52,12 +53,12 @@ def test_half_migrated_slot_is_repaired(runbook: Runbook) -> None:
     require_program("redis-cli")
     [host] = runbook.create(1, "--nodes 2 --replicas 0")
     source_id, target_id = (plan.node_id for plan in host.cli.config.sharded_nodes)
-    with runbook.client(host, PORT) as source, runbook.client(host, PORT + 1) as target:
+    with host.client(PORT, is_admin=True) as source, host.client(PORT + 1, is_admin=True) as target:
         key = source.randomkey()
         slot = source.execute_command("CLUSTER KEYSLOT", key)
         target.execute_command("CLUSTER SETSLOT", slot, "IMPORTING", source_id)
         source.execute_command("CLUSTER SETSLOT", slot, "MIGRATING", target_id)
-        assert "--cluster fix" in follow_advice(host.cli, "MIGRATING to", stdin=runbook.password)
+        assert "--cluster fix" in follow_advice(host.cli, "MIGRATING to", stdin=PASSWORD)
         assert target.exists(key)
     runbook.finish(host)
 
@@ -70,7 +71,7 @@ def test_shard_on_one_host_gets_a_replica_on_another(runbook: Runbook) -> None:
     while problem in first.cli.run("doctor").stdout:
         [add_replica] = advised_commands(first.cli, problem)
         runbook.run(second, add_replica)
-    with runbook.client(second, PORT) as node:
+    with second.client(PORT, is_admin=True) as node:
         node.execute_command("ACL SETUSER", "stray", "on", ">secret")
     [restart] = advised_commands(first.cli, "differ from those on most nodes")
     runbook.run(second, restart)
@@ -106,7 +107,7 @@ def test_only_host_with_a_bus_port_rebuilds_its_state(runbook: Runbook) -> None:
 def test_host_without_its_state_joins_again(runbook: Runbook) -> None:
     first, _second, third = hosts = runbook.create()
     wait_for_voters(first, 3)
-    third.machine.kill_all()
+    third.power_cut()
     (third.cli.path / STATE_FILE_NAME).unlink()
     down, recover, join, *_sole_host = advised_commands(
         third.cli, "bus.state: ", HOST="10.0.0.1", BUSPORT=str(BUS_PORT), FILE="secret"

@@ -5,6 +5,7 @@ import shutil
 import signal
 import stat
 
+from hosts.checklist import PASSWORD
 from hosts.machines import PORT, Host
 from hosts.runbook import Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
@@ -68,10 +69,10 @@ def test_endless_function_and_script_are_stopped(runbook: Runbook, single_host: 
     require_program("redis-cli")
     cli, problem = single_host.cli, "abort the running script"
     cli.succeed("config", "set", "busy-reply-threshold", "10")
-    with runbook.client(single_host, PORT, single_connection_client=True) as client:
+    with single_host.client(PORT) as pooled, pooled.client() as client:
         client.function_load("#!lua name=a\nredis.register_function('spin', function() while 1 do end end)")
         client.connection.send_command("FCALL", "spin", 0)
-        assert follow_advice(cli, problem, stdin=runbook.password).endswith("function kill")
+        assert follow_advice(cli, problem, stdin=PASSWORD).endswith("function kill")
         client.connection.send_command("EVAL", "redis.call('SET', KEYS[1], 1) while 1 do end", 1, "key")
         force, _kill = advised_commands(cli, problem)
         cli.shell(force)
@@ -139,7 +140,7 @@ def test_failed_snapshot_and_aof_rewrite_are_repeated(runbook: Runbook, single_h
         logs, retry = advised_commands(cli, problem)
         assert "directory" in cli.shell(logs)
         shutil.rmtree(obstacle)
-        cli.shell(retry, stdin=runbook.password)
+        cli.shell(retry, stdin=PASSWORD)
         wait_until_resolved(cli, problem)
     runbook.finish(single_host)
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 import redis
+from hosts.checklist import APPLICATION_RULES, PASSWORD
 from hosts.machines import PORT, Host
 from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
 from support.advice import advised_commands, follow_advice, wait_until_resolved
@@ -13,8 +14,8 @@ from support.programs import require_program
 from support.waiting import wait_until
 
 
-def _execute(runbook: Runbook, host: Host, port: int, command: str) -> None:
-    with runbook.client(host, port) as client:
+def _execute(host: Host, port: int, command: str) -> None:
+    with host.client(port, is_admin=True) as client:
         client.execute_command(*command.split())
 
 
@@ -27,10 +28,10 @@ def test_overridden_settings_are_restored(runbook: Runbook, single_host: Host) -
         ("slowlog-log-slower-than", "-1", "5"),
     ):
         cli.succeed("config", "set", "--", name, value)
-        _execute(runbook, single_host, PORT, f"CONFIG SET {name} {other}")
+        _execute(single_host, PORT, f"CONFIG SET {name} {other}")
         follow_advice(cli, "but the cluster-wide value is")
     for port in (CACHE_PORT, REDIS_PORT):
-        _execute(runbook, single_host, port, "CONFIG SET maxmemory 200mb")
+        _execute(single_host, port, "CONFIG SET maxmemory 200mb")
         follow_advice(cli, "overrides --cache")
     runbook.finish(single_host)
 
@@ -69,7 +70,7 @@ def test_full_redis_port_accepts_writes_again(runbook: Runbook, single_host: Hos
         for number in range(10_000):
             client.set(f"more:{number}", value_of("more"))
 
-    with runbook.client(single_host, REDIS_PORT) as client, pytest.raises(redis.OutOfMemoryError):
+    with single_host.client(REDIS_PORT) as client, pytest.raises(redis.OutOfMemoryError):
         overfill(client)
     assert f"--redis-port {REDIS_PORT},maxmemory=" in follow_advice(cli, "refuses writes with OOM")
     [port] = [
@@ -77,52 +78,56 @@ def test_full_redis_port_accepts_writes_again(runbook: Runbook, single_host: Hos
         for each in cli.complete_status()["nodes"]
         if each["plain_port"] and each["role"] == "primary"
     ]
-    _execute(runbook, single_host, port, "CONFIG SET maxmemory 8mb")
-    follow_advice(cli, "refuses writes with OOM", stdin=runbook.password)
+    _execute(single_host, port, "CONFIG SET maxmemory 8mb")
+    follow_advice(cli, "refuses writes with OOM", stdin=PASSWORD)
     runbook.finish(single_host)
 
 
 @sampled
 def test_users_that_differ_between_nodes_are_aligned(runbook: Runbook, single_host: Host) -> None:
     cli, problem = single_host.cli, "differ from those on most nodes"
-    _execute(runbook, single_host, PORT, "ACL SETUSER stray on >secret")
-    _execute(runbook, single_host, PORT, "CONFIG REWRITE")
+    _execute(single_host, PORT, "ACL SETUSER stray on >secret")
+    _execute(single_host, PORT, "CONFIG REWRITE")
     assert "acl delete stray" in follow_advice(cli, problem)
     for plan in cli.config.nodes[1:]:
-        _execute(runbook, single_host, plan.port, "ACL SETUSER app on >secret +get")
+        _execute(single_host, plan.port, "ACL SETUSER app on >secret +get")
     assert "acl set app" in follow_advice(cli, problem, RULE="on '>secret' +get")
     for plan in cli.config.nodes[1:]:
-        _execute(runbook, single_host, plan.port, "ACL SETUSER app +set")
+        _execute(single_host, plan.port, "ACL SETUSER app +set")
     assert "acl set app" in follow_advice(cli, problem, RULE="+set")
     for plan in cli.config.nodes:
-        _execute(runbook, single_host, plan.port, "ACL DELUSER app")
+        _execute(single_host, plan.port, "ACL DELUSER app")
     follow_advice(cli, "configured users are missing")
     runbook.finish(single_host)
 
 
 @sampled
+@pytest.mark.without("password", "user", reason="an ACL file defines the users")
 def test_users_are_reloaded_from_the_acl_file(runbook: Runbook) -> None:
     host = runbook.hosts[0]
-    (host.folder / "users.acl").write_text(f"user default on >{runbook.password} ~* &* +@all\n")
+    (host.folder / "users.acl").write_text(f"user default on >{PASSWORD} ~* &* +@all\n")
     host.up("--nodes", "3", "--replicas", "0", "--aclfile", f"{host.folder}/users.acl")
+    runbook.setup.password = PASSWORD
     for port in (PORT, PORT + 1):
-        _execute(runbook, host, port, "ACL SETUSER app on >secret")
+        _execute(host, port, "ACL SETUSER app on >secret")
     [command] = advised_commands(host.cli, "in the ACL file")
     for plan in host.cli.config.nodes:
-        _execute(runbook, host, plan.port, command)
+        _execute(host, plan.port, command)
     host.cli.succeed("doctor")
 
 
 @sampled
+@pytest.mark.without("tls", "password", "user", reason="the advice is for an unprotected cluster")
 def test_open_access_is_closed(runbook: Runbook) -> None:
     host = runbook.hosts[0]
     ports = ("--redis-port", str(REDIS_PORT), "--cache-port", str(CACHE_PORT))
     host.up("--nodes", "1", "--replicas", "0", *ports, "--console-port", f"{host.machine.address}:8080")
     follow_advice(host.cli, "the console at", source="status")
     follow_advice(host.cli, "--requirepass-file", source="status", FILE="password")
+    runbook.setup.password = PASSWORD
     runbook.check_credentials(host)
     host.cli.succeed("acl", "set", "default", "nopass")
-    follow_advice(host.cli, "resetpass", PASSWORD=runbook.password)
+    follow_advice(host.cli, "resetpass", PASSWORD=PASSWORD)
     runbook.check_credentials(host)
     host.cli.succeed("acl", "set", "app", "on", "nopass")
     follow_advice(host.cli, "resetpass", USER="app", PASSWORD="secret")
@@ -132,14 +137,12 @@ def test_open_access_is_closed(runbook: Runbook) -> None:
 @sampled
 def test_refused_job_queue_gets_a_redis_port(runbook: Runbook) -> None:
     host, command = runbook.hosts[0], "SADD _kombu.binding.celery queue"
-    host.up(
-        "--nodes", "1", "--replicas", "0", "--cache-port", str(CACHE_PORT), "--requirepass", runbook.password
-    )
+    host.up("--nodes", "1", "--replicas", "0", "--cache-port", str(CACHE_PORT))
     with pytest.raises(redis.ResponseError):
-        _execute(runbook, host, CACHE_PORT, command)
+        _execute(host, CACHE_PORT, command)
     [add_port] = advised_commands(host.cli, "refuses commands", PORT=str(REDIS_PORT))
     runbook.run(host, add_port)
-    _execute(runbook, host, REDIS_PORT, command)
+    _execute(host, REDIS_PORT, command)
     runbook.finish(host)
 
 
@@ -163,7 +166,8 @@ def test_hosts_switch_to_an_acl_file_after_a_password_change(runbook: Runbook) -
     second.up("--requirepass", "first")
     assert "user default" not in second.cli.config.common
     first.cli.succeed("up", "--requirepass", "second")
-    (users := first.folder / "users.acl").write_text(f"user default on >{runbook.password} ~* &* +@all\n")
+    users = first.folder / "users.acl"
+    users.write_text(f"user default on >{PASSWORD} ~* &* +@all\nuser {APPLICATION_RULES}\n")
     for host in (first, second):
         host.cli.succeed("up", "--aclfile", str(users))
     with pytest.raises(AssertionError, match="--aclfile"):

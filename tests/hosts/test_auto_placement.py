@@ -3,12 +3,10 @@
 from functools import partial
 
 import pytest
-from hosts.clients import LONG_TIMEOUTS, Counter
-from hosts.machines import PORT, Host, connect
+from hosts.clients import Counter, cluster_client
+from hosts.machines import Host
 from support.waiting import wait_until
 
-from pycluster.chaos.namespaces import Lan
-from pycluster.client import Cluster
 from pycluster.cluster.map.placement_changes import is_placement_pending
 
 pytestmark = pytest.mark.extended
@@ -36,18 +34,17 @@ def wait_for_layout(host: Host, *, hosts_count: int, shards_count: int, spread: 
         assert len({member.host_id for member in cluster_map.members_by_shard[shard.shard_id]}) == spread
 
 
-def test_cluster_grows_and_shrinks_without_a_client_error(lan: Lan, hosts: tuple[Host, ...]) -> None:
+def test_cluster_grows_and_shrinks_without_a_client_error(hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "2", "--placement", "auto", "--replicas", "1", "--redis-port", str(REDIS_PORT))
-    address, machine = (first.machine.address, PORT), lan.machines[3]
 
     def fill() -> None:
-        with Cluster(*address, **LONG_TIMEOUTS) as client:
+        with cluster_client(first) as client:
             client.mset(KEYS)
-        connect(first.machine.address, REDIS_PORT).set("job", "queued")
+        first.connect(REDIS_PORT).set("job", "queued")
 
-    machine.run(fill)
-    with Counter(machine, address).running() as counter:
+    fill()
+    with Counter(first).running() as counter:
         second.join(first)
         third.join(first)
         wait_for_layout(first, hosts_count=3, shards_count=3)
@@ -62,16 +59,16 @@ def test_cluster_grows_and_shrinks_without_a_client_error(lan: Lan, hosts: tuple
     assert "would be on 1 host instead of 2" in refusal.stderr
 
     def check() -> None:
-        with Cluster(second.machine.address, PORT, **LONG_TIMEOUTS) as client:
+        with cluster_client(second) as client:
             assert client.mget(list(KEYS)) == list(KEYS.values())
-        assert connect(third.machine.address, REDIS_PORT).get("job") == "queued"
+        assert third.connect(REDIS_PORT).get("job") == "queued"
 
-    machine.run(check)
+    check()
 
 
 @pytest.mark.parametrize("options", [(), ("--appendonly", "yes", "--save", "")], ids=["default", "aof"])
 def test_keys_survive_a_power_failure_right_after_their_host_was_replaced(
-    lan: Lan, hosts: tuple[Host, ...], options: tuple[str, ...]
+    hosts: tuple[Host, ...], options: tuple[str, ...]
 ) -> None:
     old, new, _third = hosts
     ports = ("--redis-port", str(REDIS_PORT), "--cache-port", str(REDIS_PORT + 1))
@@ -81,20 +78,20 @@ def test_keys_survive_a_power_failure_right_after_their_host_was_replaced(
 
     def fill() -> None:
         for port in (REDIS_PORT, REDIS_PORT + 1):
-            connect(old.machine.address, port).mset(KEYS)
+            old.connect(port).mset(KEYS)
         for plan in old.cli.config.nodes:
-            connect(old.machine.address, plan.port).save()
+            old.connect(plan.port, is_admin=True).save()
 
     def check() -> None:
         for port in (REDIS_PORT, REDIS_PORT + 1):
-            assert connect(new.machine.address, port).exists(*KEYS) == len(KEYS)
+            assert new.connect(port).exists(*KEYS) == len(KEYS)
 
-    lan.machines[3].run(fill)
+    fill()
     new.cli.succeed("remove-host", old.machine.address, "--force")
     new.power_cut()
     old.machine.kill_all()
     new.cli.succeed("up", "--detach")
-    lan.machines[3].run(check)
+    check()
 
 
 def test_replicas_of_a_lost_host_are_rebuilt(hosts: tuple[Host, ...]) -> None:
@@ -111,23 +108,23 @@ def test_replicas_of_a_lost_host_are_rebuilt(hosts: tuple[Host, ...]) -> None:
     assert first.cli.status()["placement"]["is_done"]
 
 
-def test_last_host_acknowledges_writes_again_after_recover(lan: Lan, hosts: tuple[Host, ...]) -> None:
+def test_last_host_acknowledges_writes_again_after_recover(hosts: tuple[Host, ...]) -> None:
     first, second, _third = hosts
     first.up("--nodes", "2", "--placement", "auto", "--replicas", "1", "--consistency", "acknowledged")
     second.join(first)
     wait_for_layout(second, hosts_count=2, shards_count=2)
 
     def fill() -> None:
-        with Cluster(second.machine.address, PORT, **LONG_TIMEOUTS) as client:
+        with cluster_client(second) as client:
             client.mset(KEYS)
 
     def check() -> None:
-        with Cluster(second.machine.address, PORT, **LONG_TIMEOUTS) as client:
+        with cluster_client(second) as client:
             assert client.mget(list(KEYS)) == list(KEYS.values())
 
-    lan.machines[3].run(fill)
+    fill()
     first.machine.kill_all()
     second.cli.succeed("recover", "--lost", first.machine.address, "--yes")
     wait_for_layout(second, hosts_count=1, shards_count=1, spread=1)
-    lan.machines[3].run(check)
-    lan.machines[3].run(fill)
+    check()
+    fill()

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
-from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
+from hosts.checklist import PASSWORD
+from hosts.machines import PORT, Host, wait_for_placement, wait_for_replicas, wait_for_voters
+from support.command_line import COMMAND_TIMEOUT_S, pycluster
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -23,10 +24,10 @@ DUMPS = [f"port-{PLAIN_PORT}.rdb", "slots-0-16383.rdb"]
 
 
 @pytest.fixture
-def outside(lan: Lan, tmp_path: Path) -> Iterator[Host]:
+def outside(lan: Lan, hosts: tuple[Host, ...], tmp_path: Path) -> Iterator[Host]:
     """The fourth machine, which is not part of the cluster and reaches all hosts."""
     machine = lan.machines[3]
-    host = Host(machine, CommandLine(tmp_path / "outside", tuple(machine.command_prefix)))
+    host = Host(machine, tmp_path / "outside", hosts[0].setup)
     yield host
     host.cli.run("down")
 
@@ -45,13 +46,13 @@ def set_everywhere(host: Host, value: str) -> bool:
     """Write a key to both shards through `host`; returns False while that fails."""
 
     def write() -> None:
-        with redis.RedisCluster(host.machine.address, PORT, socket_timeout=2) as client:
+        with redis.RedisCluster(host.machine.address, PORT, socket_timeout=2, **host.redis_options) as client:
             client.set("key", value)
-        with connect(host.machine.address, PLAIN_PORT) as client:
+        with host.connect(PLAIN_PORT) as client:
             client.set("key", value)
 
     try:
-        host.machine.run(write)
+        host.setup.client_machine.run(write)
     except (redis.RedisError, redis.exceptions.RedisClusterException):
         return False
     return True
@@ -87,13 +88,17 @@ def assert_all_refused(*commands: tuple[Host, list[str]]) -> None:
             assert "reaches fewer than 2 of the 3 voting hosts" in result.stderr
 
 
+def url(host: Host, port: int) -> str:
+    return f"rediss://:{PASSWORD}@{host.machine.address}:{port}?ssl_ca_certs={host.cli.path}/tls/ca.crt"
+
+
 def backup_commands(lost: Host, outside: Host, folder: Path) -> list[tuple[Host, list[str]]]:
     """Return each way to back up a host: locally, and by URL from a machine that reaches all hosts."""
     return [
         (lost, ["backup", str(folder / "local")]),
         (lost, ["backup", "-"]),
-        (outside, ["backup", str(folder / "slots"), "--from", f"{lost.machine.address}:{PORT}"]),
-        (outside, ["backup", str(folder / "plain"), "--from", f"{lost.machine.address}:{PLAIN_PORT}"]),
+        (outside, ["backup", str(folder / "slots"), "--from", url(lost, PORT)]),
+        (outside, ["backup", str(folder / "plain"), "--from", url(lost, PLAIN_PORT)]),
     ]
 
 
@@ -125,14 +130,14 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
     with first_host_partitioned(lan, hosts):
         assert_all_refused(
             *backup_commands(lost, outside, folder),
-            (outside, ["import", f"{address}:{PORT}"]),
-            (outside, ["import", f"{address}:{PLAIN_PORT}", "--plain-port", str(PLAIN_PORT)]),
+            (outside, ["import", url(lost, PORT)]),
+            (outside, ["import", url(lost, PLAIN_PORT), "--plain-port", str(PLAIN_PORT)]),
             (lost, ["restore", str(folder / "healthy"), "--dry-run"]),
         )
         assert [path.name for path in folder.iterdir()] == ["healthy"]
         # The partitioned host misses the creation of this shard, and cannot open its port when it returns.
         survivor.cli.succeed("up", "--plain-port", f"{NEW_PORT},maxmemory=50mb")
-        survivor.machine.run(lambda: connect(survivor.machine.address, NEW_PORT).set("key", "after-the-cut"))
+        survivor.connect(NEW_PORT).set("key", "after-the-cut")
     wait_until(lambda: len(lost.cluster_map.shards) == 3, "the new shard in the cluster map")
     wait_until(lambda: not lease_problem(lost.cli.directory), "a new lease")
     assert NEW_PORT not in lost.cli.config.plain_ports

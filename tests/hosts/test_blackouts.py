@@ -5,9 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any
 
-import redis
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
-from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -22,20 +20,18 @@ BLACKOUT_S = 6.5
 def test_blackout_causes_no_error_lost_message_or_aborted_watch(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up(
-        *("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "20000", "--protected-mode", "no"),
-        *("--redis-port", str(REDIS_PORT), "--cache-port", f"{CACHE_PORT},timeout=60"),
+        *("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "20000"),
+        *("--redis-port", str(REDIS_PORT), "--cache-port", str(CACHE_PORT)),
         *("--plain-port", str(PLAIN_PORT), "--placement", "manual"),
     )
     second.join(first)
     third.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 1)
-    with lan.machines[3].in_namespace(), ExitStack() as stack:
+    with ExitStack() as stack:
 
         def client(host: Host, port: int) -> Any:
-            return stack.enter_context(
-                redis.Redis(host.machine.address, port, socket_timeout=WAIT_TIMEOUT_S, retry=NO_RETRY)
-            )
+            return stack.enter_context(host.client(port))
 
         ports = (REDIS_PORT, CACHE_PORT, PLAIN_PORT)
         writers = [client(first, PORT), *(client(host, port) for host in (first, second) for port in ports)]
@@ -46,7 +42,7 @@ def test_blackout_causes_no_error_lost_message_or_aborted_watch(lan: Lan, hosts:
         transaction = stack.enter_context(client(second, REDIS_PORT).pipeline())
         transaction.watch("untouched")
         publisher, pool = client(first, REDIS_PORT), stack.enter_context(ThreadPoolExecutor(len(writers) + 1))
-        resyncs = writers[0].info("stats")["sync_partial_ok"]
+        resyncs = first.node().info("stats")["sync_partial_ok"]
 
         with lan.partition([first.machine], [second.machine, third.machine]):
             wait_until(lambda: lease_error(first.cli.directory) is not None, "the lease to expire")
@@ -59,6 +55,6 @@ def test_blackout_causes_no_error_lost_message_or_aborted_watch(lan: Lan, hosts:
         assert (published.result(), subscriber.get_message(timeout=WAIT_TIMEOUT_S)["data"]) == (1, b"during")
         transaction.multi()
         assert transaction.get("untouched").execute() == [None]
-        assert writers[0].info("stats")["sync_partial_ok"] == resyncs
-        assert client(second, REDIS_PORT).info("proxy")["proxy_subscription_gaps"] == 0
+        assert first.node().info("stats")["sync_partial_ok"] == resyncs
+        assert second.client(REDIS_PORT, is_admin=True).info("proxy")["proxy_subscription_gaps"] == 0
     assert read_expiries(first.cli.path)[0] > 0

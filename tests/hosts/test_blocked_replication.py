@@ -2,7 +2,7 @@
 
 from contextlib import ExitStack
 
-from hosts.machines import PORT, Host, blocked_replication, connect, wait_for_replicas, wait_for_voters
+from hosts.machines import PORT, Host, blocked_replication, wait_for_replicas, wait_for_voters
 from support.advice import advised_commands, wait_for_report
 from support.waiting import wait_until
 
@@ -16,14 +16,15 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
 ) -> None:
     first, second, third = hosts
     first.up(
-        "--nodes", "2", "--replicas", "0", "--consistency", "acknowledged", "--plain-port", str(PLAIN_PORT)
+        *("--nodes", "2", "--replicas", "0", "--plain-port", str(PLAIN_PORT)),
+        *("--consistency", "acknowledged", "--ack-timeout", "1000"),
     )
     second.join(first)
     third.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     first.set_once_writable("key", "acknowledged")
-    assert first.machine.run(lambda: connect(first.machine.address, PLAIN_PORT)).set("key", "plain")
+    assert first.connect(PLAIN_PORT).set("key", "plain")
     primaries = {shard.primary_id for shard in first.cluster_map.shards}
 
     with blocked_replication([second, third], first):
@@ -48,7 +49,7 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
         )
         wait_until(lambda: second.cli.run("status").returncode == 0, "the old primaries replicate")
         assert second.get("key") == "acknowledged"
-        plain = lan.machines[3].run(lambda: connect(second.machine.address, PLAIN_PORT))
+        plain = second.connect(PLAIN_PORT)
         assert plain.get("key") == "plain"
         assert plain.set("key", "later")
         wait_until(lambda: "" in (second.set("key", "later"), third.set("key", "later")), "a write")

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import redis
+from hosts.checklist import APPLICATION_LOGIN
 from hosts.clients import Writer
 from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
 from support.certificates import Authority
@@ -29,6 +30,7 @@ def to_args(settings: dict[str, str]) -> list[str]:
 def client_options(settings: dict[str, str]) -> dict[str, Any]:
     """Return the redis-py options for a client that presents this certificate."""
     return {
+        **APPLICATION_LOGIN,
         "ssl": True,
         "ssl_ca_certs": settings["tls-ca-cert-file"],
         "ssl_certfile": settings["tls-cert-file"],
@@ -64,10 +66,10 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
         host.join(first, *to_args(authority.issue(host.machine.address)))
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
-    client = lan.machines[3]
+    client = lan.machines[-1]
     options = client_options(authority.issue("client"))
     with pytest.raises(redis.RedisError):
-        client.run(lambda: connect(first.machine.address, PORT, retry=NO_RETRY))
+        client.run(lambda: connect(first.machine.address, PORT, retry=NO_RETRY, **APPLICATION_LOGIN))
     with captured_traffic(lan, second.machine, monkeypatch) as wire:
         subscriber = second.machine.run(lambda: second.node().pubsub())
         second.machine.run(lambda: subscriber.subscribe("news"))
@@ -90,6 +92,7 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
             )
 
 
+@pytest.mark.without("tls", reason="the test enables TLS")
 def test_running_cluster_enables_tls_one_host_at_a_time(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
@@ -100,9 +103,9 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
     wait_for_replicas(first, 1)
     second.node().execute_command("CLUSTER FAILOVER")
     wait_until(lambda: len(_primary_hosts(first)) == 2, "a primary on each host")
-    client = lan.machines[3]
+    client = lan.machines[-1]
     addresses = [(host.machine.address, PORT + index) for host in hosts[:2] for index in range(2)]
-    with Writer(client, addresses, KEYS).running() as writer:
+    with Writer(client, addresses, KEYS, **APPLICATION_LOGIN).running() as writer:
         for host in hosts[:2]:
             settings = {**authority.issue("host"), "tls-cluster": "no", "tls-required": "no"}
             host.cli.succeed("up", *to_args(settings))

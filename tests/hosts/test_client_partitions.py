@@ -16,7 +16,7 @@ from pycluster.client.events import Retried
 
 
 def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts: tuple[Host, ...], lan: Lan) -> None:
-    host, machine = hosts[0], lan.machines[3]
+    host, machine = hosts[0], lan.machines[-1]
     host.up("--nodes", "1", "--replicas", "0")
     admin, is_partitioned = host.node(), Event()
     subscribers, writers = queue.SimpleQueue[Any](), queue.SimpleQueue[str]()
@@ -46,7 +46,14 @@ def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts: tuple[Hos
         settings = {"timeout_s": 3 * WAIT_TIMEOUT_S, "connect_timeout_s": 5, "retries_max": 1}
         with machine.in_namespace():
             address = host.machine.address, PORT
-            shells.run(shell, partial(scenario, shell), address, on_event=on_event, **settings)
+            shells.run(
+                shell,
+                partial(scenario, shell),
+                address,
+                on_event=on_event,
+                **settings,
+                **host.cluster_options,
+            )
 
     with ThreadPoolExecutor(9) as threads, contextlib.ExitStack() as partition:
         results = [threads.submit(run, one, shell) for one in (pop, write, listen) for shell in shells.SHELLS]

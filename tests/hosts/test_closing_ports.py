@@ -8,21 +8,14 @@ import pytest
 import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from hosts.test_description import NODE, up
-from redis.backoff import NoBackoff
-from redis.retry import Retry
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory.adoption import running_supervisor
 
 
 def execute(host: Host, port: int, command: str, database: int = 0) -> Any:
-    def send() -> Any:
-        with redis.Redis(
-            host.machine.address, port, database, decode_responses=True, retry=Retry(NoBackoff(), 0)
-        ) as client:
-            return client.execute_command(*command.split())
-
-    return host.machine.run(send)
+    with host.client(port, is_admin=command.startswith("KEYS"), db=database, decode_responses=True) as client:
+        return client.execute_command(*command.split())
 
 
 def assert_closed(host: Host, port: int) -> None:

@@ -3,6 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
@@ -40,7 +41,10 @@ def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts
     assert _maxmemory(first) == 70 * MIB
     third.cli.succeed("up", "--detach")
     wait_until(lambda: _maxmemory(third) == 70 * MIB, "the settings on the restarted host")
-    wait_until(lambda: third.node().acl_users() == ["ada", "default"], "the users on the restarted host")
+    wait_until(
+        lambda: third.node().acl_users() == ["ada", "application", "default"],
+        "the users on the restarted host",
+    )
     with lan.isolate(third.machine):
         partitioned = third.cli.run("config", "set", "maxmemory", "60mb")
         assert (partitioned.returncode, partitioned.stdout) == (1, "")
@@ -53,6 +57,7 @@ def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts
     assert "(set cluster-wide)" in third.cli.succeed("config", "get", "maxmemory")
 
 
+@pytest.mark.without("user", reason="the test replaces the list of users")
 def test_rerunning_up_updates_all_hosts_unless_their_settings_differ(
     hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from hosts.machines import Host, connect, wait_for_placement, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import bind_errno
@@ -48,13 +48,13 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
     wanted = {6379: 5_000, 6380: 9_000}
     assert timeouts(first) == timeouts(second) == wanted
     assert schedule_of(first) == (7_200, 5)
-    first.machine.run(lambda: connect(first.machine.address, 6379).set("job", "queued"))
+    first.connect(6379).set("job", "queued")
 
     # This script already names the new port, but still has the other ports' old options.
     third.up(*script, "--redis-port", "6379")
     wait_until(lambda: timeouts(third) == wanted, "the returning host's ports")
     wait_for_replicas(first, 2)
-    assert third.machine.run(lambda: connect(third.machine.address, 6379).get("job")) == "queued"
+    assert third.connect(6379).get("job") == "queued"
     assert third.cli.config.port_settings == {6379: {"maxmemory": "50mb"}}
 
     first.cli.succeed("down")

@@ -25,7 +25,7 @@ PORT, PROXY_PORT, NODE_PORT = 6379, 6380, 7000
 @pytest.fixture
 def machines(lan: Lan) -> Iterator[Sequence[Machine]]:
     """Four machines. Their remaining processes are killed after the test."""
-    yield lan.machines
+    yield lan.machines[:4]
     for machine in lan.machines:
         machine.kill_all()
 
@@ -43,6 +43,7 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
 
 @pytest.mark.timeout(600)
 def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], volumes_dir: Path) -> None:
+    """This covers the chart's defaults, which have no TLS. The runbooks use the production checklist."""
     objects = render(
         "--set", "auth.aclConfig=user ada on >hunter2 ~* +@all,proxy.enabled=true,proxy.target=plain"
     )

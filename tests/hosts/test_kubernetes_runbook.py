@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 import redis
+from hosts.checklist import APPLICATION_LOGIN, APPLICATION_RULES
 from hosts.pods import Container, stop
 from hosts.statefulset import Release, empty_release
 from support.cached_queries import ORDERS, CachedQuery
@@ -40,6 +41,7 @@ BOTH_PORTS = (
 )
 OWN_SECRETS = "auth.usersExistingSecret=redis,hosts.existingSecret=redis"
 SECRETS = {("Secret", "redis"): {"stringData": {"default": PASSWORD, "secret": "s" * 64}}}
+TLS, USER = "tls.enabled=true,tls.existingSecret=tls", f"auth.aclConfig=user {APPLICATION_RULES}"
 SIZE = "cluster.shards=2,maxmemory=16mb,redisPort.timeout=30,cachePort.timeout=30"
 GUIDE = ROOT / "docs/guides/kubernetes.md"
 COMPARE_REPLICAS = """
@@ -53,11 +55,17 @@ compare_cluster(Topology([ClusterDirectory(pathlib.Path(os.environ["DIRECTORY"])
 
 @pytest.fixture
 def release(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
-    """A release without pods, on one machine more than `lan` has."""
+    """A release with Secrets but no pods. It has five machines for pods, and the last for clients."""
     with (
         Lan(len(lan.machines) + 1) as larger,
         empty_release(tmp_path_factory.mktemp("k"), larger.machines) as empty,
     ):
+        addresses = (f"IP:{each.address}" for each in larger.machines)
+        names = ",".join(("DNS:pycluster.default.svc", "DNS:*.pycluster-pods.default.svc", *addresses))
+        files = Authority.make(empty.root / "ca").issue("tls", hosts=names, days=365)
+        keys = {"tls.crt": "tls-cert-file", "tls.key": "tls-key-file", "ca.crt": "tls-ca-cert-file"}
+        secret = {key: Path(files[setting]).read_text() for key, setting in keys.items()}
+        empty.objects = {**SECRETS, ("Secret", "tls"): {"stringData": secret}}
         yield empty
 
 
@@ -127,8 +135,7 @@ def test_lost_quorum_is_recovered_and_the_empty_pods_join(release: Release) -> N
 
 @pytest.mark.extended
 def test_existing_release_gains_ports_and_automatic_placement(release: Release) -> None:
-    release.objects = SECRETS
-    release.apply(f"{OWN_SECRETS},{SIZE}")
+    release.apply(f"{OWN_SECRETS},{SIZE},{TLS},{USER}")
     with client(release, REDIS_PORT) as server:
         server.rpush("queue", *JOBS)
     release.apply(",".join((*BOTH_PORTS, "memcachedPort.enabled=true,extraConfig=cluster-databases 16")))
@@ -155,9 +162,10 @@ def test_followers_keep_the_cache_correct_and_warm(release: Release) -> None:
     except PostgresError as exc:
         pytest.skip(str(exc))
     install(release, AUTO)
+    authority = release.root / "ca/ca.crt"
     machine, cache_url = (
         release.machines[-1],
-        f"redis://:{PASSWORD}@{release.machines[0].address}:{CACHE_PORT}",
+        f"rediss://:{PASSWORD}@{release.machines[0].address}:{CACHE_PORT}?ssl_ca_certs={authority}",
     )
     with (
         machine.in_namespace(),
@@ -257,15 +265,10 @@ def test_recreated_restore_job_does_not_bring_deleted_keys_back(release: Release
 
 @pytest.mark.extended
 def test_tls_is_enabled_in_three_rollouts(release: Release) -> None:
-    install(release)
-    names = "DNS:pycluster.default.svc,DNS:*.pycluster-pods.default.svc"
-    files = Authority.make(release.root / "ca").issue("tls", hosts=names, days=365)
-    keys = {"tls.crt": "tls-cert-file", "tls.key": "tls-key-file", "ca.crt": "tls-ca-cert-file"}
-    secret = {key: Path(files[setting]).read_text() for key, setting in keys.items()}
-    release.objects = {**release.objects, ("Secret", "tls"): {"stringData": secret}}
+    install(release, has_tls=False)
     for cluster, required in (("no", "no"), ("yes", "no"), ("yes", "yes")):
         config = f"tls-cluster {cluster}\ntls-required {required}"
-        release.apply(f"tls.enabled=true,tls.existingSecret=tls,extraConfig={config}")
+        release.apply(f"{TLS},extraConfig={config}")
         check_data(release)
     finish(release)
     for port in (REDIS_PORT, CACHE_PORT):
@@ -277,12 +280,12 @@ def test_tls_is_enabled_in_three_rollouts(release: Release) -> None:
             plaintext.ping()
 
 
-def install(release: Release, *documented: str, replicas: int = 3) -> None:
+def install(release: Release, *documented: str, replicas: int = 3, has_tls: bool = True) -> None:
     """Install a release with values that the guide contains, and fill and save both ports."""
     values = (*BOTH_PORTS, OWN_SECRETS, *documented)
     assert [each for each in values if each not in GUIDE.read_text()] == []
-    release.objects = SECRETS
-    release.apply(",".join((*values, SIZE, f"replicas={replicas}")).replace('"', ""))
+    security = (TLS, USER) if has_tls else (USER,)
+    release.apply(",".join((*values, *security, SIZE, f"replicas={replicas}")).replace('"', ""))
     settle(release)
     with client(release, REDIS_PORT) as server:
         server.rpush("queue", *JOBS)
@@ -301,7 +304,7 @@ def fill_cache(release: Release) -> None:
 def save(release: Release) -> None:
     """Write a snapshot on every node, as the save points do within an hour."""
     for member in release.cluster_map().members:
-        with client(release, member.port, ordinal_of(member.host)) as node:
+        with client(release, member.port, ordinal_of(member.host), PASSWORD) as node:
             release.wait_until_resolved(lambda: node.info("persistence")["rdb_bgsave_in_progress"])
             node.save()
 
@@ -375,17 +378,18 @@ def ordinal_of(hostname: str) -> int:
 
 
 @contextmanager
-def client(
-    release: Release, port: int, ordinal: int | None = None, password: str = PASSWORD
-) -> Iterator[Any]:
-    """Yield a client of a pod, by default the first that runs. It uses TLS if the pod has a certificate."""
+def client(release: Release, port: int, ordinal: int | None = None, password: str = "") -> Iterator[Any]:
+    """Yield a client of a pod, by default the first that runs. It uses TLS if the pod has a certificate.
+
+    It logs in as the application, or with `password` as the default user.
+    """
     pod = release.pods[min(release.pods) if ordinal is None else ordinal]
     options: dict[str, Any] = {
-        "password": password,
+        **({"password": password} if password else APPLICATION_LOGIN),
         "decode_responses": True,
         "socket_timeout": WAIT_TIMEOUT_S,
     }
     if folder := pod.folders.get("/tls"):
-        options |= {"ssl": True, "ssl_ca_certs": str(folder / "ca.crt"), "ssl_check_hostname": False}
-    with pod.machine.in_namespace(), redis.Redis(pod.machine.address, port, **options) as connection:
+        options |= {"ssl": True, "ssl_ca_certs": str(folder / "ca.crt")}
+    with release.machines[-1].in_namespace(), redis.Redis(pod.machine.address, port, **options) as connection:
         yield connection

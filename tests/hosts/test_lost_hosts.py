@@ -1,8 +1,7 @@
-"""One of three hosts is partitioned, unable to send, or killed. Writes resume and no acknowledged write is
+"""One of three hosts is partitioned, unable to send, or rebooted. Writes resume and no acknowledged write is
 lost.
 """
 
-import signal
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
@@ -14,7 +13,6 @@ from support.waiting import wait_until
 
 from pycluster.chaos.hosts import primary_host_ids
 from pycluster.chaos.namespaces import Lan
-from pycluster.supervisor.directory import adoption
 
 KEYS = ("one", "two")
 """One key in each half of the slot range."""
@@ -42,13 +40,8 @@ def _outbound_dropped(lan: Lan, host: Host) -> AbstractContextManager[None]:
 
 
 @contextmanager
-def _killed(_lan: Lan, host: Host) -> Iterator[None]:
-    directory, config = host.cli.directory, host.cli.config
-    processes = [host.cli.supervisor, adoption.running_bus(directory)]
-    processes += [node.identity for node in adoption.running_nodes(directory, config).values()]
-    for process in processes:
-        assert process is not None
-        process.send_signal(signal.SIGKILL)
+def _rebooted(_lan: Lan, host: Host) -> Iterator[None]:
+    host.power_cut()
     yield
     host.cli.succeed("up", "--detach")
 
@@ -58,7 +51,7 @@ def _killed(_lan: Lan, host: Host) -> Iterator[None]:
     [
         _cut_off,
         pytest.param(_outbound_dropped, marks=pytest.mark.extended("the same test with _cut_off")),
-        pytest.param(_killed, marks=pytest.mark.extended("the same test with _cut_off")),
+        pytest.param(_rebooted, marks=pytest.mark.extended("the same test with _cut_off")),
     ],
 )
 def test_writes_resume_on_other_hosts_when_a_host_is_lost(
@@ -66,13 +59,15 @@ def test_writes_resume_on_other_hosts_when_a_host_is_lost(
 ) -> None:
     lost, *others = cluster_hosts
     addresses = [(host.machine.address, PORT + index) for host in cluster_hosts for index in range(SHARDS)]
-    with Writer(lan.machines[3], addresses, KEYS).running() as writer:
+    with Writer(lan.machines[-1], addresses, KEYS, **lost.redis_options).running() as writer:
         writer.wait_for_all()
         with fault(lan, lost):
             wait_until(lambda: lost.host_id not in primary_host_ids(others[0].cluster_map), "the failover")
             writer.wait_for_all()
-            if fault is not _killed:
-                assert "reaches fewer than 2 of the 3 voting hosts" in lost.set(KEYS[0], "lost")
+            if fault is not _rebooted:
+                assert "reaches fewer than 2 of the 3 voting hosts" in lost.set(
+                    KEYS[0], "lost", is_local=True
+                )
             wait_until(
                 lambda: others[0].cluster_map.hosts_by_id[lost.host_id].is_fenced, "the host to be fenced"
             )

@@ -40,9 +40,9 @@ def primary_address(hosts: tuple[Host, ...], slot: int) -> tuple[str, int]:
 
 
 def primary_client(hosts: tuple[Host, ...], slot: int) -> Any:
-    """Return a client for a slot's primary, connected from the machine of the first host."""
+    """Return an application's client for a slot's primary."""
     address, port = primary_address(hosts, slot)
-    return hosts[0].machine.run(lambda: connect(address, port))
+    return hosts[0].setup.client_machine.run(lambda: connect(address, port, **hosts[0].redis_options))
 
 
 def stores_all_keys(hosts: tuple[Host, ...]) -> bool:

@@ -13,7 +13,7 @@ USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
 
 
 class Session:
-    """A single connection to a host's node that never reconnects."""
+    """A single connection to a host's node that never reconnects. It is local, to reach an isolated host."""
 
     def __init__(self, host: Host, login: str) -> None:
         address = (host.machine.address, PORT)
@@ -37,6 +37,7 @@ class Session:
         return self.execute(f"GET {key}")
 
 
+@pytest.mark.without("user", reason="the test replaces the list of users")
 def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:

@@ -10,7 +10,8 @@ from typing import Any
 import psutil
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, wait_for_replicas
+from hosts.checklist import APPLICATION_LOGIN
+from hosts.machines import PORT, Host, wait_for_replicas
 from support.retries import NO_RETRY
 from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
 from support.waiting import WAIT_TIMEOUT_S, wait_until
@@ -37,13 +38,13 @@ def pair(lan: Lan, hosts: tuple[Host, ...], request: pytest.FixtureRequest) -> I
     )
     second.join(first)
     wait_for_replicas(first, 1)
-    with lan.machines[3].in_namespace():
+    with lan.machines[-1].in_namespace():
         yield first, second
 
 
 def client(host: Host, port: int) -> Any:
-    """Return a client that does not retry."""
-    return connect(host.machine.address, port, retry=NO_RETRY)
+    """Return an administrator's client that does not retry."""
+    return host.connect(port, is_admin=True, retry=NO_RETRY)
 
 
 def is_link_up(replica: Any) -> bool:
@@ -63,18 +64,17 @@ def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_res
     primary.config_set("repl-backlog-size", "16kb")
     replica.config_set("repl-timeout", 3_600)
     full_syncs = primary.info("stats")["sync_full"]
-    with (
-        start_request((second.machine.address, PLAIN_PORT), b"PING\r\n") as relayed,
-        replica.pubsub() as news,
-    ):
-        assert relayed.recv(100) == b"+PONG\r\n"
+    with second.open_socket(PLAIN_PORT) as relayed, replica.pubsub() as news:
+        relayed.sendall("AUTH {username} {password}\r\n".format(**APPLICATION_LOGIN).encode())
+        assert relayed.recv(100) == b"+OK\r\n"
         with lan.partition([first.machine], [second.machine]):
             relayed.sendall(b"SET late 1\r\n")
             news.subscribe("news")
             for number in range(50):
                 primary.set(f"key:{number}", "x" * 100_000)
+            # The TLS layer would report a reset as the end of the stream.
             with pytest.raises(ConnectionResetError):
-                relayed.recv(100)
+                socket.socket.recv(relayed, 100)
             wait_until(lambda: not is_link_up(replica), "the reset of the replication link")
         wait_until(lambda: replica.dbsize() == 50, "the missed writes")
         wait_until(lambda: has_received_a_message(primary, news), "the subscription")
@@ -84,11 +84,14 @@ def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_res
 
 
 @pytest.mark.parametrize("pair", ["60000"], ids=["no watchdog"], indirect=True)
+@pytest.mark.without(
+    "tls", "password", "user", reason="peeks at TCP buffers, and sends before any reply is possible"
+)
 def test_relay_delivers_replies_through_planned_steps_and_hides_its_handshake(
     pair: tuple[Host, Host],
 ) -> None:
     first, second = pair
-    address, direct = (second.machine.address, PLAIN_PORT), connect(first.machine.address, PLAIN_PORT)
+    address, direct = (second.machine.address, PLAIN_PORT), first.connect(PLAIN_PORT)
     direct.rpush("jobs", LARGE_VALUE, LARGE_VALUE)
     with (
         start_request(address, b"BRPOP jobs 0\r\n") as worker,
@@ -123,6 +126,7 @@ def _count_errors(host: Host, port: int) -> int | None:
 
 
 @pytest.mark.extended
+@pytest.mark.without("tls", "password", "user", reason="sends a request while no handshake can complete")
 def test_all_links_recover_within_two_seconds_of_a_long_partition(lan: Lan, pair: tuple[Host, Host]) -> None:
     first, second = pair
     primary, replica = client(first, PORT), client(second, PORT)
@@ -143,6 +147,7 @@ def test_all_links_recover_within_two_seconds_of_a_long_partition(lan: Lan, pair
 
 
 @pytest.mark.extended
+@pytest.mark.without("tls", "password", "user", reason="fills the TCP window with a partial write")
 def test_links_to_a_suspended_primary_with_a_closed_window_are_kept(pair: tuple[Host, Host]) -> None:
     first, second = pair
     direct = client(first, PLAIN_PORT)

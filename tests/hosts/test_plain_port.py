@@ -4,13 +4,13 @@ write.
 
 import signal
 from collections.abc import Iterator
-from functools import partial
 from typing import Any
 
 import pymemcache
 import pytest
+from hosts.checklist import APPLICATION_LOGIN
 from hosts.clients import Writer
-from hosts.machines import Host, connect, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from redis.sentinel import Sentinel
 from support.waiting import wait_until
 
@@ -47,13 +47,18 @@ def cluster_hosts(hosts: tuple[Host, ...]) -> tuple[Host, ...]:
 @pytest.fixture
 def outside(lan: Lan) -> Iterator[None]:
     """Run the test on the client machine, so that reconnects also originate there."""
-    with lan.machines[3].in_namespace():
+    with lan.machines[-1].in_namespace():
         yield
 
 
 def plain_client(host: Host) -> Any:
     """Return a client that is connected to a host's plain port."""
-    return connect(host.machine.address, PLAIN_PORT)
+    return host.connect(PLAIN_PORT)
+
+
+def relay_options(host: Host) -> dict[str, Any]:
+    """Return redis-py's arguments for a plain port, which may present the certificate of another host."""
+    return host.redis_options | {"ssl_check_hostname": False}
 
 
 def primary_host(cluster_hosts: tuple[Host, ...], observer: Host) -> Host:
@@ -74,8 +79,11 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
         client.set("by", index)
         assert clients[0].get("by") == str(index)
         memcached_client = pymemcache.Client(
-            (cluster_hosts[index].machine.address, MEMCACHED_PORT), timeout=30
+            (cluster_hosts[index].machine.address, MEMCACHED_PORT),
+            timeout=30,
+            tls_context=lost.tls_context(MEMCACHED_PORT),
         )
+        assert memcached_client.set("login", " ".join(APPLICATION_LOGIN.values()), noreply=False)
         assert memcached_client.get("by") == (str(index - 1).encode() if index else None)
         assert memcached_client.set("by", str(index), noreply=False)
     relay = adoption.lock_holder(others[0].cli.directory.relay_pid_file)
@@ -84,7 +92,8 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
     # The client reconnects and waits for the restarted relay.
     assert clients[1].get("by") == "2"
     addresses = [(host.machine.address, PLAIN_PORT) for host in others]
-    with Writer(lan.machines[3], addresses, ("plain",)).running() as writer:
+    options = relay_options(lost)
+    with Writer(lan.machines[-1], addresses, ("plain",), **options).running() as writer:
         writer.wait_for_all()
         with lan.isolate(lost.machine):
             wait_until(
@@ -94,7 +103,8 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
             # A client that was relayed through another host is notified that the primary is gone, and
             # retries.
             assert clients[1].get("by") == "2"
-            assert clients[1].config_get("maxmemory") == {"maxmemory": str(200 << 20)}
+            admin = others[0].connect(PLAIN_PORT, is_admin=True)
+            assert admin.config_get("maxmemory") == {"maxmemory": str(200 << 20)}
         wait_for_replicas(others[0], 2)
         writer.wait_for_all()
     for host in cluster_hosts:
@@ -106,7 +116,8 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
 def test_every_host_answers_sentinel_queries(cluster_hosts: tuple[Host, ...]) -> None:
     addresses = {host.machine.address for host in cluster_hosts}
     for host in cluster_hosts:
-        with Sentinel([(host.machine.address, PLAIN_PORT)]) as sentinel:
+        options = relay_options(host)
+        with Sentinel([(host.machine.address, PLAIN_PORT)], sentinel_kwargs=options, **options) as sentinel:
             found = sentinel.discover_master("mymaster")
             assert found in [(address, PLAIN_PORT) for address in addresses]
             with sentinel.master_for("mymaster") as primary:
@@ -125,7 +136,7 @@ def test_converted_port_inherits_no_eviction_policy_on_any_host(hosts: tuple[Hos
     first.up("--nodes", "1", "--replicas", "0", "--plain-port", str(PLAIN_PORT))
     second.join(first)
     wait_for_replicas(first, 1)
-    wait_until(lambda: first.machine.run(lambda: plain_client(first).set("job", "queued")), "the write")
+    wait_until(lambda: plain_client(first).set("job", "queued"), "the write")
     first.cli.succeed("up", "--redis-port", f"{PLAIN_PORT},timeout=60")
     assert second.cli.config.proxy_ports == first.cli.config.proxy_ports
     first.cli.succeed("config", "set", "maxmemory-policy", "allkeys-lru")
@@ -139,10 +150,6 @@ def test_converted_port_inherits_no_eviction_policy_on_any_host(hosts: tuple[Hos
     assert [host.cli.config.port_numbers("plain") for host in hosts] == [(PLAIN_PORT,)] * 3
     assert policies() == ["noeviction"] * 3
     for host in hosts:
-        assert host.machine.run(partial(read_job, host)) == "queued"
+        assert plain_client(host).get("job") == "queued"
     third.cli.succeed("up", "--plain-port", f"{PLAIN_PORT},maxmemory-policy=allkeys-lfu")
     assert policies() == ["allkeys-lfu"] * 3
-
-
-def read_job(host: Host) -> Any:
-    return plain_client(host).get("job")

@@ -6,17 +6,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
-import redis
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
-from redis.backoff import NoBackoff
-from redis.retry import Retry
-from support.certificates import Authority
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -34,9 +29,7 @@ KEYS = [f"key:{number}" for number in range(20)]
 def test_every_host_serves_all_keys_and_hides_the_loss_of_a_host(lan: Lan, hosts: tuple[Host, ...]) -> None:
     lost, *others = hosts
     layout = ("--nodes", "2", "--replicas", "0", "--consistency", "acknowledged")
-    lost.up(
-        *layout, "--proxy-port", f"{PROXY_PORT},timeout=60", "--proxy-workers", "2", "--protected-mode", "no"
-    )
+    lost.up(*layout, "--proxy-port", f"{PROXY_PORT},timeout=60", "--proxy-workers", "2")
     for host in others:
         host.join(lost)
         assert (host.cli.config.proxy_ports, host.cli.config.proxy_workers) == (
@@ -45,13 +38,8 @@ def test_every_host_serves_all_keys_and_hides_the_loss_of_a_host(lan: Lan, hosts
         )
     wait_for_voters(lost, 3)
     wait_for_replicas(lost, 2)
-    with lan.machines[3].in_namespace(), ExitStack() as stack:
-        clients = [
-            stack.enter_context(
-                redis.Redis(host.machine.address, PROXY_PORT, socket_timeout=90, retry=Retry(NoBackoff(), 0))
-            )
-            for host in hosts
-        ]
+    with ExitStack() as stack:
+        clients = [stack.enter_context(host.client(PROXY_PORT, socket_timeout=90)) for host in hosts]
         for count, client in enumerate(clients, start=1):
             assert [client.incr(key) for key in KEYS] == [count] * len(KEYS)
         with lan.isolate(lost.machine):
@@ -63,14 +51,11 @@ def test_every_host_serves_all_keys_and_hides_the_loss_of_a_host(lan: Lan, hosts
 def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, ...]) -> None:
     remote, local, _ = hosts
     # The primary's host is the only voter, so the routes do not change and only TCP detects the partition.
-    options = ("--protected-mode", "no")
-    remote.up("--nodes", "1", "--replicas", "0", "--proxy-port", f"{PROXY_PORT},timeout=60", *options)
+    remote.up("--nodes", "1", "--replicas", "0", "--proxy-port", f"{PROXY_PORT},timeout=60")
     local.join(remote)
-    with lan.machines[3].in_namespace(), ExitStack() as stack:
+    with ExitStack() as stack:
         writer, popper, counter, listener = (
-            stack.enter_context(
-                redis.Redis(host.machine.address, PROXY_PORT, socket_timeout=90, retry=Retry(NoBackoff(), 0))
-            )
+            stack.enter_context(host.client(PROXY_PORT, socket_timeout=90))
             for host in (remote, local, local, local)
         )
         subscriber = stack.enter_context(listener.pubsub())
@@ -79,7 +64,8 @@ def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, .
         assert (counter.incr("n"), popper.ping()) == (1, True)
         pool = stack.enter_context(ThreadPoolExecutor(2))
         popped = pool.submit(popper.blpop, ["jobs"])
-        wait_until(lambda: writer.info("clients")["blocked_clients"] == 1, "the command to block")
+        admin = stack.enter_context(remote.client(PROXY_PORT, is_admin=True))
+        wait_until(lambda: admin.info("clients")["blocked_clients"] == 1, "the command to block")
         with lan.partition([remote.machine], [local.machine]):
             counted = pool.submit(counter.incr, "n")
             writer.rpush("jobs", "job")
@@ -92,36 +78,25 @@ def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, .
             if subscriber.get_message(timeout=0.05):
                 break
         assert time.monotonic() - healed_s < 2
-        assert counter.info("proxy")["proxy_subscription_gaps"] == 1
+        assert local.client(PROXY_PORT, is_admin=True).info("proxy")["proxy_subscription_gaps"] == 1
 
 
-def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...], tmp_path: Path) -> None:
+def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...]) -> None:
     """The links use TLS, so a restarting proxy cannot pass them on. The local clients use plaintext."""
     first, second, third = hosts
-    authority = Authority.make(tmp_path / "authority")
-
-    def options(host: Host) -> list[str]:
-        files = authority.issue(f"host-{host.machine.address}", hosts=f"IP:{host.machine.address}")
-        return [word for setting, path in files.items() for word in (f"--{setting}", path)]
-
-    class LocalConnection(redis.Connection):
-        def _connect(self) -> Any:
-            machine = next(host.machine for host in hosts if host.machine.address == self.host)
-            return machine.run(super()._connect)
 
     def client(host: Host, port: int) -> Any:
-        pool = redis.ConnectionPool(LocalConnection, host=host.machine.address, port=port, socket_timeout=90)
-        return redis.Redis.from_pool(pool)
+        # A proxy's restart would close a client's TLS connection.
+        return host.client(port, is_local=True, socket_timeout=90)
 
     first.up(
-        *("--nodes", "2", "--replicas", "0", "--notify-keyspace-events", "E$x", "--protected-mode", "no"),
+        *("--nodes", "2", "--replicas", "0", "--notify-keyspace-events", "E$x"),
         *("--redis-port", f"{PROXY_PORT},timeout=60", "--cache-port", f"{CACHE_PORT},timeout=60"),
         # A stalled bus must not turn the switchovers into failovers, which drop an interrupted PUBLISH.
         *("--cluster-node-timeout", "60000"),
-        *options(first),
     )
     for host in (second, third):
-        host.join(first, *options(host))
+        host.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     workloads: dict[str, Workload] = {}
@@ -135,16 +110,15 @@ def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...], tm
 
 def test_subscriber_survives_a_switchover_while_its_bus_is_stalled(hosts: tuple[Host, ...]) -> None:
     remote, local, _ = hosts
-    options = ("--cluster-node-timeout", "60000", "--protected-mode", "no", "--placement", "manual")
+    options = ("--cluster-node-timeout", "60000", "--placement", "manual")
     remote.up("--nodes", "2", "--replicas", "1", "--cache-port", f"{CACHE_PORT},timeout=60", *options)
     local.join(remote, "--nodes", "1")
     wait_for_replicas(remote, 1)
     bus = adoption.running_bus(local.cli.directory)
     assert bus is not None
     with (
-        local.machine.in_namespace(),
-        redis.Redis(local.machine.address, CACHE_PORT, retry=Retry(NoBackoff(), 0)).pubsub() as subscriber,
-        redis.Redis(remote.machine.address, PORT + 1, socket_timeout=90) as replica,
+        local.client(CACHE_PORT).pubsub() as subscriber,
+        remote.client(PORT + 1, is_admin=True, socket_timeout=90) as replica,
     ):
         subscriber.subscribe("news")
         assert subscriber.get_message(timeout=90)["type"] == "subscribe"

@@ -2,11 +2,10 @@
 
 import json
 import subprocess
-from functools import partial
 from typing import Any
 
 import pytest
-from hosts.machines import BUS_PORT, Host, wait_for_replicas
+from hosts.machines import BUS_PORT, PORT, Host, wait_for_replicas
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.chaos.namespaces import Machine
@@ -23,10 +22,10 @@ def test_published_messages_reach_subscribers_on_all_hosts(hosts: tuple[Host, ..
     wait_for_replicas(first, 2)
     subscribers = []
     for host in hosts:
-        subscribers.append(host.node().pubsub())
-        _subscribe(host.machine, subscribers[-1].subscribe)
+        subscribers.append(host.connect(PORT).pubsub())
+        _subscribe(subscribers[-1].subscribe)
     for number, host in enumerate(hosts):
-        host.node().publish("news", f"from {number}")
+        host.connect(PORT).publish("news", f"from {number}")
     for subscriber in subscribers:
         received = {_next(subscriber)["data"] for _ in hosts}
         assert received == {f"from {number}" for number in range(3)}
@@ -39,12 +38,12 @@ def test_message_is_sent_only_once_per_host(
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first, "--nodes", "3")
     wait_for_replicas(first, 2)
-    subscribers = [second.node(index).pubsub() for index in range(3)]
+    subscribers = [second.connect(PORT + index).pubsub() for index in range(3)]
     for subscriber in subscribers:
-        _subscribe(second.machine, subscriber.subscribe)
+        _subscribe(subscriber.subscribe)
     # All three nodes are replicas of the only shard. One of them also subscribes to the shard channel.
-    _subscribe(second.machine, subscribers[-1].ssubscribe)
-    publisher, connections_count = first.node(), _connections_to_buses(first.machine)
+    _subscribe(subscribers[-1].ssubscribe)
+    publisher, connections_count = first.connect(PORT), _connections_to_buses(first.machine)
     sent_before = _sent_bytes(first.machine)
     texts = [f"{number}".ljust(MESSAGE_BYTES) for number in range(50)]
     for text in texts:
@@ -60,9 +59,9 @@ def test_message_is_sent_only_once_per_host(
     assert connections_count == _connections_to_buses(first.machine) == 2
 
 
-def _subscribe(machine: Machine, subscribe: Any) -> None:
+def _subscribe(subscribe: Any) -> None:
     """Subscribe and wait for the confirmation, after which all nodes know of the subscription."""
-    machine.run(partial(subscribe, "news"))
+    subscribe("news")
     assert _next(subscribe.__self__)["type"] == subscribe.__name__
 
 

@@ -1,12 +1,9 @@
 """`/ready` directs a load balancer to the hosts whose ports work, and never rejects all of them."""
 
-from contextlib import closing
-from http.client import HTTPConnection
-
 import pytest
 from hosts.diagnosis import METRICS_PORT
 from hosts.machines import Host, wait_for_placement, wait_for_voters
-from support.waiting import WAIT_TIMEOUT_S, wait_until
+from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
 
@@ -14,14 +11,10 @@ READY, CUT_OFF = "200 ready", "503 cannot reach the primary"
 
 
 def readiness(host: Host) -> str:
-    address = host.machine.address, METRICS_PORT
-    with host.machine.in_namespace(), closing(HTTPConnection(*address, WAIT_TIMEOUT_S)) as connection:
-        try:
-            connection.request("GET", "/ready")
-        except ConnectionRefusedError:
-            return "starting"
-        reply = connection.getresponse()
-        return f"{reply.status} {reply.read().decode()}"
+    try:
+        return "{} {}".format(*host.fetch(METRICS_PORT, "/ready", is_local=True))
+    except ConnectionRefusedError:
+        return "starting"
 
 
 @pytest.mark.timeout(300)
@@ -40,6 +33,7 @@ def test_hosts_that_cannot_reach_each_others_primaries_are_unready(lan: Lan, hos
     expect(READY, READY, READY)
     with lan.partition([second.machine], [third.machine]):
         expect(READY, CUT_OFF, CUT_OFF)
+        wait_until(lambda: second.fetch(METRICS_PORT, "/ready")[0] == 503, "the reply to a load balancer")
         # The third host's shard has no replica, so no host can serve it now.
         third.machine.kill_all()
         expect(READY, READY)

@@ -1,9 +1,8 @@
 """Hosts start after a reboot, which invalidates their stored process IDs and boot-clock times."""
 
 import json
-import signal
 
-from hosts.machines import Host, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, power_cut, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
 
@@ -16,10 +15,7 @@ def test_hosts_start_one_after_the_other_after_a_power_cut(hosts: tuple[Host, ..
     wait_for_replicas(first, 2)
     first.set_once_writable("key", "value")
     wait_until(lambda: first.node().save(), "a snapshot")
-    for process in [each for host in hosts for each in host.machine.processes()]:
-        process.send_signal(signal.SIGSTOP)
-    for host in hosts:
-        host.power_cut()
+    power_cut(*hosts)
     # A power failure can truncate any file that is written without an fsync.
     for pattern in ("lease", "*.pid", "*.lock", "*.log", "nodes/*/node.json"):
         for file in third.cli.path.glob(pattern):

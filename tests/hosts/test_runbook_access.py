@@ -12,8 +12,10 @@ from contextlib import ExitStack, closing
 from http import HTTPStatus
 from pathlib import Path
 
+import attrs
 import pytest
 import redis
+from hosts.checklist import APPLICATION_RULES, PASSWORD
 from hosts.machines import PORT, Host, wait_for_placement
 from hosts.pods import Container, make_pods, start, stop
 from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
@@ -29,34 +31,34 @@ USUAL_PORTS = (REDIS_PORT, CACHE_PORT, PORT)
 CHART_CACHE_PORT = 16380
 
 
-def accepted(
-    runbook: Runbook, hosts: Sequence[Host], user: str, password: str, ports: Sequence[int] = USUAL_PORTS
-) -> bool:
+def accepted(hosts: Sequence[Host], user: str, password: str, ports: Sequence[int] = USUAL_PORTS) -> bool:
     """Return whether a login works, and assert that all these ports of all hosts agree."""
     results = {
-        (host.machine.address, port): _logs_in(runbook, host, port, user, password)
-        for host in hosts
-        for port in ports
+        (host.machine.address, port): _logs_in(host, port, user, password) for host in hosts for port in ports
     }
     assert len({*results.values()}) == 1, results
     return all(results.values())
 
 
-def _logs_in(runbook: Runbook, host: Host, port: int, user: str, password: str) -> bool:
-    address = "127.0.0.1" if port == CONSOLE_PORT else host.machine.address
-    if port in (METRICS_PORT, CONSOLE_PORT):
+def _is_authorized(status: int) -> bool:
+    assert status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED)
+    return status == HTTPStatus.OK
+
+
+def _logs_in(host: Host, port: int, user: str, password: str) -> bool:
+    if port == METRICS_PORT:
+        return _is_authorized(host.fetch(port, "/metrics", f"{user}:{password}")[0])
+    if port == CONSOLE_PORT:
         headers = {"Authorization": f"Basic {base64.b64encode(f'{user}:{password}'.encode()).decode()}"}
-        with host.machine.in_namespace(), closing(http.client.HTTPConnection(address, port)) as web:
-            web.request("GET", "/metrics" if port == METRICS_PORT else "/data", headers=headers)
-            status = web.getresponse().status
-        assert status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED)
-        return status == HTTPStatus.OK
+        with host.machine.in_namespace(), closing(http.client.HTTPConnection("127.0.0.1", port)) as web:
+            web.request("GET", "/data", headers=headers)
+            return _is_authorized(web.getresponse().status)
     if port == MEMCACHED_PORT:
         login = f"{user} {password}"
-        with host.machine.in_namespace(), socket.create_connection((address, port), WAIT_TIMEOUT_S) as link:
+        with host.open_socket(port) as link:
             link.sendall(f"set login 0 0 {len(login)}\r\n{login}\r\n".encode())
             return link.recv(1_024) == b"STORED\r\n"
-    with runbook.client(host, port, username=user, password=password) as client:
+    with host.client(port, username=user, password=password) as client:
         try:
             client.connection_pool.get_connection()
         except redis.AuthenticationError:
@@ -65,8 +67,8 @@ def _logs_in(runbook: Runbook, host: Host, port: int, user: str, password: str) 
 
 
 def expect_password(runbook: Runbook, password: str) -> None:
-    runbook.revoked_passwords.append(runbook.password)
-    runbook.password = password
+    runbook.revoked_passwords.append(PASSWORD)
+    runbook.setup.password = password
 
 
 @sampled
@@ -76,7 +78,7 @@ def test_local_cluster_is_secured_and_opened_to_the_network(runbook: Runbook) ->
     for line in (*guide_commands("access.md"), *guide_commands("access.md#allow-remote-connections")):
         runbook.run(host, line.replace("ADDRESS", host.machine.address))
     expect_password(runbook, (host.folder / "password.txt").read_text().strip())
-    runbook.client_options = {"ssl": True, "ssl_ca_certs": str(host.cli.path / "tls/ca.crt")}
+    host.cli.succeed("acl", "set", *APPLICATION_RULES.split())
     runbook.fill(host)
     runbook.finish(host)
 
@@ -91,11 +93,11 @@ def test_password_is_rotated_at_every_kind_of_port(runbook: Runbook) -> None:
     generate, add, rename, revoke = guide_commands("access.md#change-the-password")
     runbook.run(second, generate)
     runbook.run(second, add)
-    old, new = runbook.password, (second.folder / "password.new").read_text().strip()
-    assert [accepted(runbook, hosts, "default", each, ports) for each in (old, new)] == [True, True]
+    old, new = PASSWORD, (second.folder / "password.new").read_text().strip()
+    assert [accepted(hosts, "default", each, ports) for each in (old, new)] == [True, True]
     runbook.run(second, rename)
     runbook.run(second, revoke)
-    assert [accepted(runbook, hosts, "default", each, ports) for each in (old, new)] == [False, True]
+    assert [accepted(hosts, "default", each, ports) for each in (old, new)] == [False, True]
     expect_password(runbook, new)
     assert "PONG" in runbook.run(second, f"pycluster cli --port {CACHE_PORT} PING")
     runbook.run(first, "pycluster backup after-rotation")
@@ -111,7 +113,7 @@ def test_restart_of_the_systemd_unit_applies_a_changed_file(runbook: Runbook) ->
     unit = runbook.run(first, "pycluster systemd up --requirepass-file password")
     [command] = re.findall(r"(?m)^ExecStart=(.*)", unit)
     expect_password(runbook, "the-second-password")
-    (first.folder / "password").write_text(runbook.password)
+    (first.folder / "password").write_text("the-second-password")
     with ExitStack() as services, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:
         notifications.bind(str(first.folder / "notify"))
         notifications.settimeout(WAIT_TIMEOUT_S)
@@ -146,14 +148,14 @@ def test_users_are_created_rotated_and_deleted(runbook: Runbook) -> None:
         (first, delete, [False, False]),
     ):
         runbook.run(host, line)
-        assert [accepted(runbook, hosts, "bob", each) for each in ("secret", "new-secret")] == expected
+        assert [accepted(hosts, "bob", each) for each in ("secret", "new-secret")] == expected
     define, *_with_file = guide_commands("users.md#define-users-with-options-or-an-acl-file")
-    runbook.run(second, define)
-    assert not accepted(runbook, hosts, "default", runbook.password)
-    runbook.run(third, f"pycluster acl set default on '>{runbook.password}' allkeys allchannels +@all")
+    runbook.run(second, f"{define} --user '{APPLICATION_RULES}'")
+    assert not accepted(hosts, "default", PASSWORD)
+    runbook.run(third, f"pycluster acl set default on '>{PASSWORD}' allkeys allchannels +@all")
     runbook.finish(*hosts)
-    assert accepted(runbook, hosts, "ada", "secret")
-    assert not accepted(runbook, hosts, "bob", "new-secret")
+    assert accepted(hosts, "ada", "secret")
+    assert not accepted(hosts, "bob", "new-secret")
 
 
 @pytest.mark.extended("test_users_are_loaded_at_startup_and_by_acl_load")
@@ -164,15 +166,17 @@ def test_password_is_rotated_in_an_acl_file(runbook: Runbook) -> None:
     for passwords in (">secret", ">secret >new", ">new"):
         for host in hosts:
             runbook.run(host, write.replace(">secret", passwords))
+            runbook.run(host, f"echo 'user {APPLICATION_RULES}' >> users.acl")
             runbook.run(host, load)
             wait_for_placement(*hosts)
         for each in ("secret", "new"):
-            assert accepted(runbook, hosts, "ada", each) is (each in passwords)
+            assert accepted(hosts, "ada", each) is (each in passwords)
     runbook.finish(*hosts)
-    assert [accepted(runbook, hosts, "ada", each) for each in ("secret", "new")] == [False, True]
+    assert [accepted(hosts, "ada", each) for each in ("secret", "new")] == [False, True]
 
 
 @sampled
+@pytest.mark.without("tls", "user", reason="the chart's values in the guide define the cluster")
 def test_chart_rotates_passwords_and_removes_a_user(
     runbook: Runbook, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
@@ -188,16 +192,13 @@ def test_chart_rotates_passwords_and_removes_a_user(
     def working_logins() -> set[str]:
         logins = (("default", "OLD"), ("default", "NEW"), ("ada", "one"), ("ada", "two"))
         ports = (REDIS_PORT, CHART_CACHE_PORT, PORT)
-        return {password for user, password in logins if accepted(runbook, hosts, user, password, ports)}
+        return {password for user, password in logins if accepted(hosts, user, password, ports)}
 
     pods = release(f"{ada}one")
-    hosts = [
-        Host(pod.machine, CommandLine(Path(pod.environment["DIRECTORY"]), tuple(pod.machine.command_prefix)))
-        for pod in pods
-    ]
+    hosts = [Host(pod.machine, Path(pod.environment["DIRECTORY"]), runbook.setup) for pod in pods]
     processes = start(pods)
     wait_for_placement(*hosts)
-    with runbook.client(hosts[0], REDIS_PORT, password="OLD") as client:
+    with hosts[0].client(REDIS_PORT, password="OLD") as client:
         client.set("key", "value")
     variable, *upgrades = guide_commands("access.md#in-the-helm-chart")
     steps = (((f"{ada}two",), {"OLD", "NEW", "two"}), ((), {"OLD", "NEW"}), ((), {"NEW"}))
@@ -212,9 +213,17 @@ def test_chart_rotates_passwords_and_removes_a_user(
     runbook.power_cut()
     for process in processes:
         process.wait()
+    pods = [
+        attrs.evolve(pod, boot_prefix=host.cli.command_prefix)
+        for pod, host in zip(pods, runbook.hosts, strict=False)
+    ]
+    hosts = [
+        host.with_cli(CommandLine(host.cli.path, pod.boot_prefix))
+        for host, pod in zip(hosts, pods, strict=True)
+    ]
     processes = start(pods)
     assert working_logins() == {"NEW"}
     assert not any(host.cli.status()["password_problem"] for host in hosts)
-    with runbook.client(hosts[2], REDIS_PORT, password="NEW") as client:
+    with hosts[2].client(REDIS_PORT, password="NEW") as client:
         assert client.get("key") == b"value"
     stop(*processes)

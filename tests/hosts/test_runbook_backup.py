@@ -1,6 +1,7 @@
 """The procedures of `docs/guides/backup.md`."""
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,7 @@ SOURCE_PORT, SETUP_PORT, SENTINEL_PORT = 6379, 6390, 26379
 def _flush(runbook: Runbook, *hosts: Host) -> None:
     """Delete all keys, also from the snapshots."""
     for port in (REDIS_PORT, CACHE_PORT):
-        with runbook.client(hosts[0], port) as client:
+        with hosts[0].client(port, is_admin=True) as client:
             client.flushall()
     runbook.save(*hosts)
 
@@ -37,7 +38,7 @@ def test_backup_replaces_changed_keys(runbook: Runbook) -> None:
     runbook.run(second, backup)
     runbook.run(second, "cd monday && sha256sum --check SHA256SUMS")
     for port, keys in runbook.keys.items():
-        with runbook.client(first, port) as client:
+        with first.client(port) as client:
             client.mset(dict.fromkeys(keys[:10], "changed"))
     runbook.save(first, second)
     for host in (first, second):
@@ -56,14 +57,17 @@ def test_streamed_and_remote_backups_restore_deleted_keys(runbook: Runbook) -> N
     runbook.check_data(first)
 
     outsider = runbook.hosts[3]
+    shutil.copy(first.cli.path / "tls/ca.crt", outsider.folder)
     [rules] = re.findall(r"(?m)^\+ping .*", (CHECKOUT / "docs/guides/backup.md").read_text())
     first.cli.succeed("acl", "set", "backup", "on", ">secret", *rules.split())
     for port, status in ((PORT, 0), (REDIS_PORT, 0), (CACHE_PORT, 1)):
-        line = f"pycluster backup port-{port} --from redis://backup:secret@10.0.0.2:{port}"
+        url = f"rediss://backup:secret@10.0.0.2:{port}?ssl_ca_certs=ca.crt"
+        line = f"pycluster backup port-{port} --from '{url}'"
         runbook.run(outsider, line, status=status)
     _flush(runbook, first, second)
     for port in (PORT, REDIS_PORT):
-        line = f"pycluster restore port-{port} --to redis://10.0.0.1:{port} --password-file password"
+        url = f"rediss://10.0.0.1:{port}?ssl_ca_certs=ca.crt"
+        line = f"pycluster restore port-{port} --to '{url}' --password-file password"
         runbook.run(outsider, line)
     runbook.finish(first, second)
 
@@ -79,10 +83,10 @@ def _restore_remote_key(runbook: Runbook, host: Host) -> None:
     runbook.finish(host)
 
 
-def _write_remote_key(runbook: Runbook, source: Host, port: int) -> None:
+def _write_remote_key(source: Host, port: int) -> None:
     def write() -> bool:
         try:
-            with runbook.client(source, port, password=None) as client:
+            with source.client(port, is_local=True, username=None, password=None) as client:
                 return bool(client.set("remote", value_of("remote")))
         except redis.ConnectionError:
             return False
@@ -98,7 +102,7 @@ def test_server_that_requires_a_client_certificate_is_backed_up(runbook: Runbook
     authority.issue("client")
     options = (f"--{name} {path}" for name, path in files.items())
     _start_redis(runbook, source, f"--port {SETUP_PORT} --tls-port {SOURCE_PORT}", *options)
-    _write_remote_key(runbook, source, SETUP_PORT)
+    _write_remote_key(source, SETUP_PORT)
     runbook.run(single_host, f"cp {authority.folder}/{{ca.crt,client.crt,client.key}} .")
     [backup] = guide_commands("backup.md#back-up-a-remote-server")
     runbook.run(single_host, re.sub(r"&[^']*", "", backup), status=1)
@@ -110,13 +114,13 @@ def test_server_that_requires_a_client_certificate_is_backed_up(runbook: Runbook
 def test_server_that_sentinel_manages_is_verified_and_backed_up(runbook: Runbook, single_host: Host) -> None:
     source = runbook.hosts[3]
     _start_redis(runbook, source, f"--port {SOURCE_PORT}")
-    _write_remote_key(runbook, source, SOURCE_PORT)
+    _write_remote_key(source, SOURCE_PORT)
     [backup] = guide_commands("backup.md#stale-sources")
     assert "no Sentinel is connected" in runbook.run(single_host, backup, status=1)
     monitor = f"sentinel monitor main {source.machine.address} {SOURCE_PORT} 1\n"
     (source.folder / "sentinel.conf").write_text(monitor)
     _start_redis(runbook, source, f"sentinel.conf --sentinel --port {SENTINEL_PORT}")
-    with runbook.client(source, SOURCE_PORT, password=None) as client:
+    with source.client(SOURCE_PORT, is_local=True, username=None, password=None) as client:
         wait_until(lambda: client.pubsub_numsub(HELLO_CHANNEL)[0][1] == 1, "the Sentinel's subscription")
     assert "verified: Sentinel" in runbook.run(single_host, backup)
     _restore_remote_key(runbook, single_host)

@@ -22,8 +22,8 @@ def test_cluster_is_created_and_a_host_is_added(runbook: Runbook) -> None:
     first, second, third, fourth = runbook.hosts
     make_password, create, _scp, join_second, join_third, _witness = guide_commands("hosts.md")
     runbook.run(first, make_password)
-    runbook.password = (first.folder / "password").read_text().strip()
-    runbook.run(first, f"{create} --nodes 2 {PORTS_AND_CACHE}")
+    runbook.setup.password = (first.folder / "password").read_text().strip()
+    runbook.found(first, f"{create} --nodes 2 {PORTS_AND_CACHE}")
     runbook.copy_secret(first)
     runbook.run(second, join_second)
     runbook.run(third, join_third)
@@ -104,7 +104,7 @@ def test_cluster_recovers_from_a_failed_host_and_from_network_faults(lan: Lan, r
     runbook.check(*hosts)
     with lan.isolate(second.machine):
         wait_for_report(third.cli, "status", lambda output: "down without a drain" in output)
-        with runbook.client(second, REDIS_PORT) as client, pytest.raises(redis.ResponseError):
+        with second.client(REDIS_PORT, is_local=True) as client, pytest.raises(redis.ResponseError):
             client.set("job:0", "written in the minority")
         runbook.check_data(third)
     runbook.check(*hosts)

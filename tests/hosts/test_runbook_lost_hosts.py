@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from hosts.machines import Host, connect, running_witness, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, running_witness, wait_for_replicas, wait_for_voters
 from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 from support.shell_blocks import guide_commands
@@ -37,7 +37,7 @@ def restore_and_finish(runbook: Runbook, restore: str, lost_slots: int, *hosts: 
     lost = [key for key in runbook.keys[CACHE_PORT] if lost_slots >> key_slot(key.encode()) & 1]
     for host in hosts:
         runbook.run(host, "pycluster up --cache 300mb")
-    with runbook.client(hosts[0], CACHE_PORT) as client:
+    with hosts[0].client(CACHE_PORT) as client:
         deleted, changed, *kept = {key.decode() for key in client.scan_iter(count=1_000)}
         client.delete(deleted)
         client.mset({changed: "newer", lost[0]: "newer"})
@@ -53,9 +53,8 @@ def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_r
     ports = f"--redis-port {REDIS_PORT} --cache-port {CACHE_PORT} --plain-port {PLAIN_PORT}"
     first.up("--nodes", "1", "--replicas", "0", *ports.split())
     second.join(first, "--nodes", "1", "--primaries", "1")
-    with first.machine.in_namespace():
-        for port in (REDIS_PORT, CACHE_PORT, PLAIN_PORT):
-            connect(first.machine.address, port).set("key", port)
+    for port in (REDIS_PORT, CACHE_PORT, PLAIN_PORT):
+        first.connect(port).set("key", port)
     runbook.run(first, f"pycluster backup {second.folder}/monday")
     lose(second, first)
     # This request is the first step of `recover`, and the only step in release 0.5.0.
@@ -70,9 +69,8 @@ def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_r
         [recover] = advised_commands(second.cli, "not assigned to any shard", source="status")
         assert advised_commands(second.cli, "not assigned to any shard") == [recover]
     runbook.run(second, printed_restore(runbook.run(second, recover, stdin="y\n")))
-    with second.machine.in_namespace():
-        for port in (REDIS_PORT, CACHE_PORT, PLAIN_PORT):
-            assert connect(second.machine.address, port).get("key") == str(port)
+    for port in (REDIS_PORT, CACHE_PORT, PLAIN_PORT):
+        assert second.connect(port).get("key") == str(port)
     wait_for_report(second.cli, "doctor", lambda output: output.startswith("no problems found"))
     assert "nothing to recover" in runbook.run(second, recover, status=2)
 
@@ -161,7 +159,7 @@ def test_lost_shards_are_restored_with_manual_placement(runbook: Runbook, *, is_
     first.up(*f"--nodes 1 --replicas 0 {PORTS_AND_CACHE} --requirepass-file {first.folder}/password".split())
     for host in (second, third):
         host.join(first, "--nodes", "1", "--primaries", "1")
-    with runbook.client(first, CACHE_PORT) as client:
+    with first.client(CACHE_PORT) as client:
         client.function_load(LIBRARY)
     runbook.run(first, "pycluster rebalance")
     runbook.fill(first, second, third)
@@ -179,7 +177,7 @@ def test_lost_shards_are_restored_with_manual_placement(runbook: Runbook, *, is_
         if "has no replica" in line:
             follow_advice(second.cli, line)
     restore_and_finish(runbook, restore, lost_slots, *hosts)
-    with runbook.client(second, CACHE_PORT) as client:
+    with second.client(CACHE_PORT) as client:
         assert client.fcall("answer", 1, runbook.keys[CACHE_PORT][-1]) == 42
 
 
@@ -209,16 +207,14 @@ def test_host_without_sharded_nodes_recreates_shards_that_acknowledge_writes(run
     primary = next(plan for plan in first.cli.config.nodes if plan.plain_port == PLAIN_PORT)
     runbook.run(second, f"pycluster add-node --replica-of {first.machine.address}:{primary.port}")
     runbook.run(second, "pycluster remove-node 7000")
-    with first.machine.in_namespace():
-        for port in (REDIS_PORT, CACHE_PORT):
-            connect(first.machine.address, port).set("key", port)
+    for port in (REDIS_PORT, CACHE_PORT):
+        first.connect(port).set("key", port)
     runbook.run(first, f"pycluster backup {second.folder}/monday")
     lose(second, first)
     output = runbook.run(second, f"pycluster recover --lost {first.machine.address} --yes")
     runbook.run(second, printed_restore(output))
-    with second.machine.in_namespace():
-        for port in (REDIS_PORT, CACHE_PORT):
-            assert connect(second.machine.address, port).get("key") == str(port)
+    for port in (REDIS_PORT, CACHE_PORT):
+        assert second.connect(port).get("key") == str(port)
 
 
 @pytest.mark.extended("test_replica_with_only_its_files_is_not_promoted_without_its_primary")

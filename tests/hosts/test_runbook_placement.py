@@ -55,7 +55,7 @@ def test_replicas_are_added_to_a_full_cache(runbook: Runbook) -> None:
 def test_cluster_in_three_zones_survives_the_loss_of_one(runbook: Runbook) -> None:
     first, second, third = hosts = runbook.hosts[:3]
     create, join_second, join_third, _label = guide_commands("zones.md")
-    runbook.run(first, f"{create} {PORTS_AND_CACHE} --cache 96mb")
+    runbook.found(first, f"{create} {PORTS_AND_CACHE} --cache 96mb")
     runbook.copy_secret(first)
     runbook.run(second, join_second)
     runbook.run(third, join_third)

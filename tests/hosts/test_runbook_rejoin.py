@@ -2,15 +2,15 @@
 
 import shutil
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from http.client import HTTPConnection
 
 import attrs
 import pytest
 import redis
+from hosts.checklist import Setup
 from hosts.machines import (
     BUS_PORT,
     Host,
+    power_cut,
     running_witness,
     wait_for_placement,
     wait_for_replicas,
@@ -18,9 +18,8 @@ from hosts.machines import (
 )
 from hosts.runbook import AUTO_PLACEMENT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
-from support.command_line import CommandLine
 from support.shell_blocks import guide_commands
-from support.waiting import WAIT_TIMEOUT_S, wait_until
+from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan, run_ip_commands
 
@@ -54,21 +53,21 @@ def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(
 ) -> None:
     tmp_path = tmp_path_factory.mktemp("renumbered")
     # The fixture only skips the test without namespaces, because other tests need its addresses.
-    with Lan(3) as network:
+    with Lan(4) as network:
+        setup = Setup(network.machines[-1])
         first, second, witness = hosts = [
-            Host(each, CommandLine(tmp_path / each.hub_port, tuple(each.command_prefix)))
-            for each in network.machines
+            Host(each, tmp_path / each.hub_port, setup) for each in network.machines[:3]
         ]
         try:
-            first.up("--nodes", "1", "--replicas", "0", "--bind", "0.0.0.0", "--protected-mode", "no")
+            first.up("--nodes", "1", "--replicas", "0", "--bind", "0.0.0.0")
             announce = ("--announce-host", second.machine.address) if case == "announces" else ()
             second.join(first, "--bind", "0.0.0.0", *announce)
             with running_witness(witness, first):
                 wait_for_voters(first, 3)
                 wait_for_replicas(first, 1)
-                for host in hosts:
-                    host.machine.kill_all()
-            first, second, witness = hosts = [_renumber(host) for host in hosts]
+                power_cut(*hosts)
+            for host in hosts:
+                _renumber(host)
             seed, joiner = (second, first) if case == "is the seed" else (first, second)
             with running_witness(witness, seed):
                 seed.cli.succeed("up", "--detach")
@@ -92,9 +91,11 @@ def test_first_host_with_an_empty_disk_refuses_writes_and_rejoins(runbook: Runbo
     lost_id = first.host_id
     _lose_disk(first)
     options = f"{PORTS_AND_CACHE} {AUTO_PLACEMENT} --requirepass-file password --metrics-port {METRICS_PORT}"
-    assert FOUNDED in runbook.run(first, f"pycluster up --detach --bind 10.0.0.1 --bus-port 17000 {options}")
+    assert FOUNDED in runbook.found(
+        first, f"pycluster up --detach --bind 10.0.0.1 --bus-port 17000 {options}"
+    )
     for port in runbook.keys:
-        with runbook.client(first, port) as client, pytest.raises(redis.ResponseError, match=FOUNDED):
+        with first.client(port) as client, pytest.raises(redis.ResponseError, match=FOUNDED):
             client.set("key", "lost")
     for host, status in ((first, 503), (second, 200)):
         _wait_for_ready_reply(host, status, "a second cluster")
@@ -118,7 +119,7 @@ def test_first_host_with_an_empty_disk_refuses_writes_and_rejoins(runbook: Runbo
 @pytest.mark.extended
 def test_new_cluster_with_tls_is_confirmed_at_a_reused_address(hosts: tuple[Host, ...]) -> None:
     first, second, _third = hosts
-    options = ("--nodes", "1", "--replicas", "0", "--tls")
+    options = ("--nodes", "1", "--replicas", "0")
     first.up(*options)
     second.join(first)
     wait_for_replicas(second, 1)
@@ -164,22 +165,19 @@ def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
 
 
 def _lose_disk(host: Host) -> None:
-    host.machine.kill_all()
+    host.power_cut()
     shutil.rmtree(host.cli.path)
 
 
-def _renumber(host: Host) -> Host:
+def _renumber(host: Host) -> None:
     old = host.machine.address
     run_ip_commands(host.machine, f"address del {old}/24 dev eth0", f"address add {old}0/24 dev eth0")
-    return attrs.evolve(host, machine=attrs.evolve(host.machine, address=f"{old}0"))
+    host.machine = attrs.evolve(host.machine, address=f"{old}0")
 
 
 def _wait_for_ready_reply(host: Host, status: int, text: str) -> None:
     def is_expected() -> bool:
-        address = host.machine.address, METRICS_PORT
-        with closing(HTTPConnection(*address, WAIT_TIMEOUT_S)) as connection:
-            connection.request("GET", "/ready")
-            reply = connection.getresponse()
-            return reply.status == status and text in reply.read().decode()
+        found, body = host.fetch(METRICS_PORT, "/ready", is_local=True)
+        return found == status and text in body
 
-    wait_until(lambda: host.machine.run(is_expected), f"{status} and {text!r} from /ready")
+    wait_until(is_expected, f"{status} and {text!r} from /ready")

@@ -18,7 +18,7 @@ def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
     shutil.copy(first.cli.path / "nodes" / plan.name / "dump.rdb", first.folder)
     runbook.run(first, "pycluster backup monday")
     for port in (CACHE_PORT, REDIS_PORT):
-        with runbook.client(first, port) as client:
+        with first.client(port, is_admin=True) as client:
             client.flushall()
     runbook.save(*hosts)
     runbook.run(first, f"{load_dump} --redis-port {REDIS_PORT}")
@@ -27,7 +27,7 @@ def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
     for host in hosts:
         runbook.run(host, "pycluster up --cache 100mb")
     key = runbook.keys[CACHE_PORT][0]
-    with runbook.client(first, CACHE_PORT) as client:
+    with first.client(CACHE_PORT) as client:
         client.set(key, "damaged")
         runbook.run(first, roll_back)
         assert client.get(key) == value_of(key)
@@ -39,7 +39,7 @@ def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Run
     old_hosts, (first, second) = runbook.create(2), runbook.hosts[2:]
     runbook.run(old_hosts[0], "pycluster config set hz 20")
     runbook.run(old_hosts[0], "pycluster acl set app on '>secret' '~*' +@all")
-    with runbook.client(old_hosts[0], REDIS_PORT) as client:
+    with old_hosts[0].client(REDIS_PORT) as client:
         client.execute_command("FT.CREATE", "orders", "PREFIX", 1, "order:", "SCHEMA", "state", "TAG")
         client.hset("order:1", "state", "paid")
     runbook.run(old_hosts[0], f"pycluster backup {first.folder}/monday")
@@ -55,13 +55,13 @@ def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Run
     runbook.run(first, restore)
     runbook.finish(first, second)
     for host in (first, second):
-        with runbook.client(host, PORT, username="app", password="secret") as client:
+        with host.client(PORT, username="app", password="secret") as client:
             assert client.config_get("hz") == {"hz": "20"}
     wait_until(lambda: _finds_paid_order(runbook), "the backfill of the index")
 
 
 def _finds_paid_order(runbook: Runbook) -> bool:
-    with runbook.client(runbook.hosts[3], REDIS_PORT, protocol=2) as client:
+    with runbook.hosts[3].client(REDIS_PORT, protocol=2) as client:
         try:
             reply = client.execute_command("FT.SEARCH", "orders", "@state:{paid}", "NOCONTENT")
         except redis.BusyLoadingError:

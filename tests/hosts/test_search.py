@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 import redis
+from hosts.checklist import PASSWORD
 from hosts.machines import PORT, Host, connect, running_witness, wait_for_replicas, wait_for_voters
 from support.retries import NO_RETRY
 
@@ -14,21 +15,21 @@ KEYS = [f"doc:{number}" for number in range(20)]
 
 def test_search_uses_tls_between_hosts_and_survives_a_lost_host(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
-    first.up("--nodes", "2", "--replicas", "0", "--tls", "--requirepass", "secret")
-    second.join(first, "--requirepass", "secret")
+    first.up("--nodes", "2", "--replicas", "0")
+    second.join(first)
     tls: dict[str, Any] = {"ssl": True, "ssl_ca_certs": str(first.cli.path / "tls" / "ca.crt"), "protocol": 2}
-    with running_witness(third, first), lan.machines[3].in_namespace():
+    with running_witness(third, first), lan.machines[-1].in_namespace():
         wait_for_voters(first, 3)
         wait_for_replicas(first, 1)
-        with redis.RedisCluster(first.machine.address, PORT, password="secret", **tls) as cluster:
+        with redis.RedisCluster(first.machine.address, PORT, password=PASSWORD, **tls) as cluster:
             cluster.execute_command("FT.CREATE", "idx", "PREFIX", 1, "doc:", "SCHEMA", "n", "NUMERIC")
             cluster.execute_command("FT.CREATE", "all", "SCHEMA", "n", "NUMERIC")
             for number, key in enumerate(KEYS):
                 cluster.hset(key, "n", str(number))
         for port in (PORT, PORT + 1):
-            with connect(first.machine.address, port, password="secret", **tls) as primary:
+            with connect(first.machine.address, port, password=PASSWORD, **tls) as primary:
                 assert primary.wait(1, 0) == 1
-        with connect(second.machine.address, PORT, password="secret", **tls) as admin:
+        with connect(second.machine.address, PORT, password=PASSWORD, **tls) as admin:
             admin.execute_command("ACL SETUSER", "ada", "on", ">ada", "~doc:*", "+@all")
         login: dict[str, Any] = {
             "username": "ada",

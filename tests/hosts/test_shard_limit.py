@@ -14,7 +14,6 @@ from hosts.machines import (
     BUS_PORT,
     PORT,
     Host,
-    connect,
     wait_for_placement,
     wait_for_replicas,
     wait_for_voters,
@@ -32,7 +31,7 @@ def limit_mib(host: Host) -> float:
 
 
 def fill(host: Host, size_mib: int) -> None:
-    node = host.node()
+    node = host.connect(PORT)
     for number in range(size_mib * MIB // len(VALUE)):
         node.set(f"key:{number}", VALUE)
 
@@ -93,7 +92,7 @@ def test_join_of_a_smaller_host_announces_evictions_and_a_stopped_queue(hosts: t
     large, small, _third = hosts
     large.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache", "96mb", *NO_SNAPSHOTS)
     fill(large, 30)
-    queue = large.machine.run(lambda: connect(large.machine.address, 6379))
+    queue = large.connect(6379)
     for _ in range(25 * MIB // len(VALUE)):
         queue.rpush("jobs", VALUE)
     join = ("--join", f"{large.machine.address}:{BUS_PORT}", "--secret-file", str(large.cli.path / "secret"))
@@ -156,7 +155,7 @@ def test_host_refuses_the_replica_of_a_queue_that_does_not_fit(hosts: tuple[Host
     first, small, _third = hosts
     options = ("--nodes", "1", "--placement", "auto", "--replicas", "1", "--redis-port", "6379")
     first.up(*options, "--cache", "128mb", *NO_SNAPSHOTS)
-    queue = first.machine.run(lambda: connect(first.machine.address, 6379))
+    queue = first.connect(6379)
     for _ in range(30 * MIB // len(VALUE)):
         queue.rpush("jobs", VALUE)
     small.join(first, "--cache", "48mb")

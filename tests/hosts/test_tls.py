@@ -6,6 +6,7 @@ from pathlib import Path
 import pymemcache
 import pytest
 import redis
+from hosts.checklist import APPLICATION_LOGIN, PASSWORD
 from hosts.machines import Host, connect, wait_for_replicas
 from support.certificates import Authority
 
@@ -32,11 +33,11 @@ def test_replication_and_remote_clients_require_tls(
     assert first.node().ping()
     for host in (first, second):
         host.cli.succeed("up", "--memcached-port", str(MEMCACHED_PORT))
-    with lan.machines[3].in_namespace():
+    with lan.machines[-1].in_namespace():
         for host in (first, second):
             with pytest.raises(redis.RedisError, match="takes TLS connections only"):
                 connect(host.machine.address, 7000)
-            options = {"ssl": True, "ssl_ca_certs": str(authority.certificate)}
+            options = {"password": PASSWORD, "ssl": True, "ssl_ca_certs": str(authority.certificate)}
             with connect(host.machine.address, 7000, **options) as client:
                 assert client.info("cluster")["cluster_enabled"] == 1
         context = ssl.create_default_context(cafile=authority.certificate)
@@ -45,5 +46,6 @@ def test_replication_and_remote_clients_require_tls(
         for host in (first, second):
             address = (host.machine.address, MEMCACHED_PORT)
             memcached_client = pymemcache.Client(address, tls_context=context, timeout=30)
+            assert memcached_client.set("login", " ".join(APPLICATION_LOGIN.values()), noreply=False)
             assert memcached_client.get("by") == (None if host is first else b"first")
             assert memcached_client.set("by", "first", noreply=False)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import psutil
 import pytest
 import redis
-from hosts.machines import BUS_PORT, Host, connect, wait_for_replicas, wait_for_voters
+from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
 from support.waiting import wait_until
 
@@ -18,6 +18,7 @@ WITNESS_MIB_MAX = 40
 
 
 @pytest.mark.extended("test_status_and_top_report_a_host_with_an_outage_as_down")
+@pytest.mark.without("password", reason="the test expects the warning about a missing password")
 def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "0")
@@ -77,9 +78,10 @@ def test_removed_host_serves_no_stale_data_to_connected_clients(lan: Lan, hosts:
     with pytest.raises(redis.exceptions.MasterDownError):
         standalone.get("key")
     # The relay still forwards the plain port to its real primary.
-    assert second.machine.run(lambda: connect(second.machine.address, 6379)).role()[0] == "master"
+    assert second.connect(6379, is_admin=True).role()[0] == "master"
 
 
+@pytest.mark.without("tls", reason="the memory limit excludes TLS; test_search.py has a witness with TLS")
 def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "2", "--replicas", "0")

@@ -11,7 +11,6 @@ from hosts.machines import PORT, Host, running_witness, wait_for_replicas, wait_
 from support.next_version import NEXT_VERSION, make_next_version
 from support.waiting import wait_until
 
-from pycluster.chaos.namespaces import Lan
 from pycluster.runtime.lifecycle.release import VERSION
 
 ROLLING_TIMEOUT_S = 480
@@ -25,7 +24,7 @@ class Installation:
         self._symlink.symlink_to(folder)
         search_path = f"PYTHONPATH={self._symlink}:{os.environ.get('PYTHONPATH', '')}"
         command_prefix = (*host.cli.command_prefix, "env", f"--chdir={folder}", search_path)
-        self.host = attrs.evolve(host, cli=attrs.evolve(host.cli, command_prefix=command_prefix))
+        self.host = host.with_cli(attrs.evolve(host.cli, command_prefix=command_prefix))
 
     def install(self, folder: Path) -> None:
         """Install the version in `folder`. Running processes keep their version."""
@@ -36,7 +35,7 @@ class Installation:
 
 @pytest.mark.timeout(2 * ROLLING_TIMEOUT_S)
 def test_rolling_restart_upgrades_and_rolls_back_all_hosts_without_client_errors(
-    lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
+    hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:
     empty_folder, next_folder = tmp_path / "nothing", tmp_path / "next"
     empty_folder.mkdir()
@@ -48,7 +47,7 @@ def test_rolling_restart_upgrades_and_rolls_back_all_hosts_without_client_errors
     with running_witness(third, first):
         wait_for_voters(first, 3)
         wait_for_replicas(first, 1)
-        with Counter(lan.machines[3], (first.machine.address, PORT)).running() as counter:
+        with Counter(first).running() as counter:
             # One host keeps its version, because adjacent versions can run together.
             for each in installations[:2]:
                 each.install(next_folder)

@@ -1,7 +1,7 @@
 """Hosts that return to a shard that has served without persistence."""
 
 import pytest
-from hosts.machines import connect, running_witness, wait_for_replicas, wait_for_voters
+from hosts.machines import running_witness, wait_for_replicas, wait_for_voters
 from hosts.runbook import Runbook
 from support.advice import advised_commands, wait_for_report
 from support.waiting import wait_until
@@ -25,7 +25,7 @@ def test_replica_that_was_down_does_not_restore_obsolete_data(
         wait_until(lambda: any(each.is_fenced for each in first.cluster_map.hosts), "the fence")
         first.cli.succeed("up", "--save", "")
         first.set_once_writable("key", "new")
-        first.machine.kill_all()
+        first.power_cut()
         second.cli.run("up", "--detach", *options)
         first.cli.succeed("up", "--detach", *options)
         first.set_once_writable("other", "value")
@@ -50,14 +50,12 @@ def test_queue_waits_for_a_lost_host_until_its_data_is_given_up(
         if survivor == "primary":
             first, second = second, first
         for host in (second, first):
-            host.machine.kill_all()
+            host.power_cut()
         second.cli.run("up", "--detach")
         wait_for_report(second.cli, "status", lambda text: f"the host of {first.machine.address}:" in text)
         recover = advised_commands(second.cli, "unreachable from the other hosts")[-1]
         if remedy == "recover":
             assert "0-16383: the data is lost" in runbook.run(second, recover, stdin="y\ny\n")
         else:
-            with second.machine.in_namespace():
-                replica = connect(second.machine.address, second.cli.config.nodes[0].port)
-                replica.execute_command("CLUSTER", "FAILOVER", "FORCE")
+            second.node().execute_command("CLUSTER", "FAILOVER", "FORCE")
         second.set_once_writable("key", "new")

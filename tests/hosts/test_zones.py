@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from hosts.clients import LONG_TIMEOUTS, BackgroundClient
+from hosts.checklist import PASSWORD
+from hosts.clients import BackgroundClient, cluster_client
 from hosts.machines import PORT, Host, wait_for_voters
-from support.command_line import CommandLine
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
@@ -22,7 +22,8 @@ class SetWriter(BackgroundClient):
     """Adds new numbers to a set, so that a later write cannot hide a lost one."""
 
     def __init__(self, host: Host) -> None:
-        super().__init__(host.machine)
+        super().__init__(host.setup.client_machine)
+        self._host = host
         self.acknowledged: list[int] = []
 
     def wait_for_writes(self) -> None:
@@ -30,7 +31,7 @@ class SetWriter(BackgroundClient):
         wait_until(lambda: len(self.acknowledged) > count + 20, "more acknowledged writes")
 
     def _work(self) -> None:
-        with Cluster(self._machine.address, PORT) as client:
+        with Cluster(self._host.machine.address, PORT, **self._host.cluster_options) as client:
             for number in itertools.takewhile(lambda _: not self._should_stop, itertools.count()):
                 try:
                     client.sadd(KEY, number)
@@ -41,10 +42,10 @@ class SetWriter(BackgroundClient):
 
 
 @pytest.fixture
-def fourth(lan: Lan, tmp_path: Path) -> Iterator[Host]:
-    """A host on the clients' machine."""
+def fourth(lan: Lan, hosts: tuple[Host, ...], tmp_path: Path) -> Iterator[Host]:
+    """A fourth host."""
     machine = lan.machines[3]
-    yield Host(machine, CommandLine(tmp_path / "host-3", tuple(machine.command_prefix)))
+    yield Host(machine, tmp_path / "host-3", hosts[0].setup)
     machine.kill_all()
 
 
@@ -64,7 +65,7 @@ def test_no_acknowledged_write_is_lost_with_the_primary_zone(
     tolerance = "can lose any one of the zones a, b, c"
     wait_until(lambda: tolerance in third.cli.run("status").stdout, "the voters to spread")
     assert fourth.node().info()["availability_zone"] == "c"
-    wait_until(lambda: fourth.machine.run(lambda: _zones_read_from(first, "c")) == {"c"}, "local reads")
+    wait_until(lambda: _zones_read_from(first, "c") == {"c"}, "local reads")
     with SetWriter(fourth).running() as writer:
         writer.wait_for_writes()
         first.machine.kill_all()
@@ -72,16 +73,16 @@ def test_no_acknowledged_write_is_lost_with_the_primary_zone(
         writer.wait_for_writes()
 
     def stored() -> set[int]:
-        with Cluster(fourth.machine.address, PORT, **LONG_TIMEOUTS) as client:
+        with cluster_client(fourth) as client:
             return set(map(int, client.smembers(KEY)))
 
-    assert fourth.machine.run(stored) >= set(writer.acknowledged)
+    assert stored() >= set(writer.acknowledged)
     wait_until(lambda: "cannot lose zone b" in third.cli.run("doctor").stdout, "the fence of zone a")
 
 
 def _zones_read_from(seed: Host, zone: str) -> set[str]:
     script = "return string.match(redis.call('INFO', 'server'), 'availability_zone:(%w*)')"
-    with Cluster(
-        seed.machine.address, PORT, read_from=ReadFrom.ANY, zone=zone, decode_responses=True, timeout_s=60
+    with cluster_client(
+        seed, username="default", password=PASSWORD, read_from=ReadFrom.ANY, zone=zone, decode_responses=True
     ) as client:
         return {client.execute("EVAL_RO", script, 1, KEY) for _ in range(20)}

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from planned.trial import Trial
 
-from pycluster.supervisor.directory import adoption
+from pycluster.chaos.boot import record_holder
 
 INTERRUPTED_AFTER_S = 0.4
 
@@ -40,6 +40,6 @@ def kill_supervisor(trial: Trial) -> None:
 
 def kill_bus(trial: Trial) -> None:
     """Kill the bus with SIGKILL. The supervisor restarts it."""
-    bus = adoption.running_bus(trial.cli.directory)
+    bus = record_holder(trial.cli.directory.bus_pid_file)
     assert bus is not None
     bus.send_signal(signal.SIGKILL)

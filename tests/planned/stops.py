@@ -53,7 +53,7 @@ def terminate_all(trial: Trial) -> None:
 
 
 def power_cut(trial: Trial) -> None:
-    """Kill all processes once the primaries' AOFs are fsynced."""
+    """Reboot once the primaries' AOFs are fsynced."""
     with trial.writer.paused():
         cut_power(trial)
 
@@ -68,7 +68,7 @@ def flush_and_power_cut(trial: Trial) -> None:
         trial.writer.flush(lambda: [trial.redis(node, "FLUSHALL") for node in primaries])
         if trial.plan.is_rdb_only:
             # The RDB files are already empty when FLUSHALL replies.
-            kill_and_restart(trial)
+            reboot_and_start(trial)
         else:
             cut_power(trial)
 
@@ -84,17 +84,17 @@ def then_power_cut(step: Callable[[Trial], None]) -> Callable[[Trial], None]:
 
 
 def cut_power(trial: Trial) -> None:
-    """Kill all processes and restart the cluster. The caller must have paused the writer."""
+    """Reboot and restart the cluster. The caller must have paused the writer."""
     if trial.plan.survives_crash:
         for node in trial.nodes():
             if node.is_serving_primary:
                 trial.redis(node, "WAITAOF", 1, 0, 0)
     else:
         trial.writer.forget()
-    kill_and_restart(trial)
+    reboot_and_start(trial)
 
 
-def kill_and_restart(trial: Trial) -> None:
-    """Kill all processes without waiting for an fsync, and restart the cluster."""
-    trial.kill_all()
+def reboot_and_start(trial: Trial) -> None:
+    """Reboot without waiting for an fsync, and restart the cluster."""
+    trial.reboot()
     trial.cli.succeed("up", "--detach")

@@ -16,12 +16,13 @@ from planned.writer import Writer
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from support.command_line import CommandLine
+from support.privileges import can_simulate_reboots
 
+from pycluster.chaos.boot import boot, record_holder
 from pycluster.chaos.workload import client_factory
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.processes.process import wait_for_exit
 
 TIMEOUT_S = 60
@@ -83,6 +84,7 @@ class Trial:
         self.plan = plan
         self.cli = CommandLine(folder / "data")
         self.log: list[str] = []
+        self._current_boot = ExitStack()
         self._nodes_count = plan.shards * (plan.replicas + 1)
         self.port = find_free_port_range(2 + 2 * self._nodes_count + SPARE_PORTS)
         self.plain_port = self.port + 2 * self._nodes_count + SPARE_PORTS
@@ -102,6 +104,7 @@ class Trial:
         with ExitStack() as stack:
             if any(event.state == "full" for event in self.plan.events):
                 stack.enter_context(small_disk(self.cli.path))
+            stack.enter_context(self._current_boot)
             stack.callback(self.kill_all)
             self.cli.succeed("up", "--detach", *shape, *NODE_TIMEOUT, *SETTINGS[self.plan.settings])
             stack.enter_context(self.writer.running())
@@ -151,7 +154,8 @@ class Trial:
 
     def send_signal(self, node: Node, signal_number: signal.Signals) -> None:
         """Send a signal to a node's process. Raises `NoSuchNodeError` if it has exited."""
-        process = ProcessIdentity.from_pid(node.pid) if node.pid is not None else None
+        plans = [plan for plan in self.cli.config.nodes if plan.node_id == node.node_id]
+        process = record_holder(self.cli.directory.node_record_file(plans[0])) if plans else None
         if process is None or not process.send_signal(signal_number):
             raise NoSuchNodeError(f"{node.name} has exited")
         self.log.append(f"{signal_number.name} to {node.name}")
@@ -169,12 +173,20 @@ class Trial:
         directory, config = self.cli.directory, self.cli.directory.load_config()
         if config is None:
             return []
-        others = (adoption.running_supervisor(directory), adoption.running_bus(directory))
-        nodes = adoption.running_nodes(directory, config).values()
-        return [process for process in (*others, *(node.identity for node in nodes)) if process]
+        nodes = map(directory.node_record_file, config.nodes)
+        records = (directory.supervisor_lock_path, directory.bus_pid_file, *nodes)
+        return [process for process in map(record_holder, records) if process]
+
+    def reboot(self) -> None:
+        """Kill all processes. As root, also boot with a new clock, new process IDs and an empty `/tmp`."""
+        self.kill_all()
+        if can_simulate_reboots():
+            self._current_boot.close()
+            prefix = self._current_boot.enter_context(boot(self.cli.path.parent))
+            self.cli = CommandLine(self.cli.path, prefix)
 
     def kill_all(self) -> None:
-        """Kill all processes, as a power loss would."""
+        """Kill the supervisor, the bus and all nodes."""
         processes = self.processes()
         for process in processes:
             process.send_signal(signal.SIGKILL)

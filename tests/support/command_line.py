@@ -14,15 +14,18 @@ import attrs
 from support.forked_commands import run_command
 from support.waiting import attempts_until_timeout
 
+from pycluster.chaos.boot import record_holder
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.report.report import SILENT
 from pycluster.supervisor.processes.process import wait_for_exit
 
 # Longer than any command's own timeout.
 COMMAND_TIMEOUT_S = 150
+_NAMESPACES_PREFIX = re.compile(
+    r"(?:nsenter --net=(\S+))? ?(?:nsenter --target=(\d+) --pid --time --mount env --chdir=(\S+))?"
+)
 
 
 @attrs.frozen
@@ -39,11 +42,8 @@ class CommandLine:
     def run(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
         """Run `pycluster COMMAND --dir PATH ...` and wait for it to exit."""
         command = [args[0], "--dir", str(self.path), *args[1:]]
-        match self.command_prefix:
-            case ():
-                return run_command(command, timeout_s=timeout_s)
-            case ("nsenter", option) if option.startswith("--net="):
-                return run_command(command, timeout_s=timeout_s, network=Path(option.removeprefix("--net=")))
+        if (options := self._fork_options()) is not None:
+            return run_command(command, timeout_s=timeout_s, **options)
         return subprocess.run(
             [*self.command_prefix, *pycluster(), *command],
             capture_output=True,
@@ -51,6 +51,13 @@ class CommandLine:
             timeout=timeout_s,
             check=False,
         )
+
+    def _fork_options(self) -> dict[str, Any] | None:
+        """Return the arguments with which `run_command` replaces `command_prefix`, or None if it cannot."""
+        if (match := _NAMESPACES_PREFIX.fullmatch(" ".join(self.command_prefix))) is None:
+            return None
+        network, pid, folder = match.groups()
+        return {"network": network and Path(network), "boot_pid": pid and int(pid), "cwd": Path(folder or "")}
 
     def succeed(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> str:
         """Run a command, assert that it succeeds, and return its standard output."""
@@ -64,12 +71,10 @@ class CommandLine:
         Return its standard output, followed by its standard error. No `--dir` is added.
         """
         program, *args = shlex.split(line, comments=True)
-        network = re.fullmatch(r"(?:nsenter --net=(\S+))?", " ".join(self.command_prefix))
-        if program == "pycluster" and network and not re.search(r"[|&;<>$\n]", line):
-            namespace = Path(network[1]) if network[1] else None
-            result = run_command(
-                args, timeout_s=COMMAND_TIMEOUT_S, network=namespace, cwd=self.path.parent, stdin=stdin
-            )
+        options, unquoted = self._fork_options(), re.sub(r"'[^'\"]*'", "", line)
+        if program == "pycluster" and options and not re.search(r"[|&;<>$\n]", unquoted):
+            options["cwd"] = self.path.parent
+            result = run_command(args, timeout_s=COMMAND_TIMEOUT_S, stdin=stdin, **options)
         else:
             result = subprocess.run(
                 [*self.command_prefix, "bash", "-eo", "pipefail", "-c", line],
@@ -123,7 +128,7 @@ class CommandLine:
     @property
     def supervisor(self) -> ProcessIdentity:
         """The running supervisor process."""
-        identity = adoption.running_supervisor(self.directory)
+        identity = record_holder(self.directory.supervisor_lock_path)
         assert identity is not None
         return identity
 

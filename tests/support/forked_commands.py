@@ -1,5 +1,6 @@
 """Runs CLI commands from a fork server to avoid the import time, which dominates short commands."""
 
+import ctypes
 import gc
 import multiprocessing
 import os
@@ -58,6 +59,7 @@ class ForkedCommand:
         stdin: The file or terminal for standard input.
         environment: The environment variables. Defaults to those of this process.
         lifeline: A socket that the command inherits.
+        boot_pid: The first process of a rebooted machine. A command in that boot receives no signals.
     """
 
     def __init__(
@@ -70,6 +72,7 @@ class ForkedCommand:
         stdin: Path = Path(os.devnull),
         environment: Mapping[str, str] = os.environ,
         lifeline: socket.socket | None = None,
+        boot_pid: int | None = None,
     ) -> None:
         self.args = ["pycluster", *args]
         for output in outputs:
@@ -84,6 +87,7 @@ class ForkedCommand:
             [path.absolute() for path in (stdin, *outputs)],
             network,
             lifeline,
+            boot_pid,
         )
         # Without `daemon=True`, the test run would wait at exit for commands that a test left running.
         self._process = _fork_server.Process(target=_run, args=(list(args), *context), daemon=True)
@@ -120,7 +124,13 @@ class ForkedCommand:
 
 
 def run_command(
-    args: Sequence[str], *, timeout_s: float, network: Path | None = None, cwd: Path = Path(), stdin: str = ""
+    args: Sequence[str],
+    *,
+    timeout_s: float,
+    network: Path | None = None,
+    cwd: Path = Path(),
+    stdin: str = "",
+    boot_pid: int | None = None,
 ) -> subprocess.CompletedProcess[str]:
     """Run a command and capture its output, like `subprocess.run(["pycluster", *args], ...)`.
 
@@ -131,7 +141,7 @@ def run_command(
         outputs = Path(folder) / "stdout", Path(folder) / "stderr"
         source = Path(folder) / "stdin"
         source.write_text(stdin)
-        command = ForkedCommand(args, outputs, cwd=cwd, network=network, stdin=source)
+        command = ForkedCommand(args, outputs, cwd=cwd, network=network, stdin=source, boot_pid=boot_pid)
         try:
             status = command.wait(timeout_s)
         finally:
@@ -147,6 +157,7 @@ def _run(
     streams: Sequence[Path],
     network: Path,
     lifeline: socket.socket | None,
+    boot_pid: int | None,
 ) -> None:
     """Run the command in the forked child."""
     # A GC pass over the preloaded modules would copy most of their pages.
@@ -165,6 +176,9 @@ def _run(
         )
         os.dup2(opened, descriptor)
         os.close(opened)
+    if boot_pid is not None:
+        _enter_boot(boot_pid)
+        os.chdir(cwd)
     # `multiprocessing` has replaced this stream with /dev/null.
     sys.stdin = os.fdopen(0, closefd=False)
     # Linux divides CPU time equally between sessions (autogroup), and each process of a cluster has its own.
@@ -177,3 +191,15 @@ def _run(
     if not RUN_ALL:
         use_preloaded_fork_server()
     main(args)
+
+
+def _enter_boot(pid: int) -> None:
+    """Continue as a child in the namespaces of `pid`, like `nsenter`. The parent exits with its status."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    # The mount namespace is last, because it replaces /proc.
+    for kind in ("pid", "time", "mnt"):
+        with Path(f"/proc/{pid}/ns/{kind}").open() as namespace:
+            if libc.setns(namespace.fileno(), 0):
+                raise OSError(ctypes.get_errno(), f"cannot enter the {kind} namespace of process {pid}")
+    if child := os.fork():
+        os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))

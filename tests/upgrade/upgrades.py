@@ -12,7 +12,7 @@ from typing import Any
 import attrs
 import pytest
 import redis
-from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
@@ -131,7 +131,7 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     for place in installed:
         place.symlink_to(before / ".venv")
     hosts = tuple(
-        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
+        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
         for host, place in zip(hosts, installed, strict=True)
     )
     first, *others = hosts
@@ -141,7 +141,8 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
     seeds = [(host.machine.address, PORT) for host in hosts]
-    with lan.machines[3].in_namespace(), (writer := Writer(client_factory(seeds), seed=1)).running():
+    writer = Writer(client_factory(seeds, **first.cluster_options), seed=1)
+    with lan.machines[-1].in_namespace(), writer.running():
         # Upgrade two of the three hosts first, because a cluster may run mixed versions for a long time.
         for changed, environment in ((installed[:2], CHECKOUT), (installed, CHECKOUT), (installed, before)):
             for place in changed:
@@ -160,7 +161,7 @@ def test_cluster_wide_settings_reach_an_older_host_and_survive_a_rollback(
     for place in installed:
         place.symlink_to(before / ".venv")
     first, second = (
-        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
+        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
         for host, place in zip(hosts, installed, strict=False)
     )
     first.up("--nodes", "2", "--replicas", "0")
@@ -185,7 +186,7 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
     for place in installed:
         place.symlink_to(before / ".venv")
     first, second = both = [
-        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
+        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
         for host, place in zip(hosts, installed, strict=False)
     ]
 
@@ -201,7 +202,7 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
     first.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache-port", "6380")
     second.join(first)
     wait_for_replicas(first, 1)
-    first.machine.run(lambda: connect(first.machine.address, 6379).set("job", "queued"))
+    first.connect(6379).set("job", "queued")
     # Only a host that has a backup directory stores the schedule.
     second.cli.succeed("up", "--backup-dir", str(tmp_path / "daily"))
     backups = ("--backup-dir", str(tmp_path / "hourly"), "--backup-every", "1h", "--backup-keep", "2")
@@ -219,7 +220,7 @@ def test_hosts_share_one_description_through_an_upgrade_and_a_rollback(
     switch(first, installed[0], before)
     wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster after the rollback")
     assert described(first) == wanted
-    assert second.machine.run(lambda: connect(second.machine.address, 6379).get("job")) == "queued"
+    assert second.connect(6379).get("job") == "queued"
 
 
 @pytest.mark.timeout(0)
@@ -228,7 +229,7 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
 ) -> None:
     (installed := tmp_path / "installed").symlink_to(before / ".venv")
     first, second = both = [
-        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
+        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
         for host in hosts[:2]
     ]
     first.up("--nodes", "1", "--replicas", "0", "--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
@@ -265,7 +266,7 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
 ) -> None:
     (installed := tmp_path / "installed").symlink_to(before / ".venv")
     first, second, *_ = members = [
-        attrs.evolve(host, cli=VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
+        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
         for host in hosts[: 3 if procedure == "two replicas" else 2]
     ]
     first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no", *settings)
