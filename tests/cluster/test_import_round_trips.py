@@ -1,8 +1,10 @@
 """The number of round trips for which `pycluster import` pauses its source."""
 
 import socket
+import threading
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 import pytest
 import redis
@@ -23,6 +25,16 @@ QUIET_S = 0.1
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 INDEXES = [("FT.CREATE", f"index{number}", "SCHEMA", "title", "TEXT") for number in range(5)]
 SNAPSHOTS = {"save": "3600 1"}
+
+
+def has_runnable_thread() -> bool:
+    """Return whether another thread awaits a core, and so may still send a request of this round."""
+    for thread in {*threading.enumerate()} - {threading.current_thread()}:
+        # The thread may not have started yet, or may just have exited.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if thread.native_id is None or ") R " in Path(f"/proc/{thread.native_id}/stat").read_text():
+                return True
+    return False
 
 
 class LockStep(PlainProgress):
@@ -53,6 +65,8 @@ class LockStep(PlainProgress):
     async def _release_rounds(self) -> None:
         while self._is_paused:
             await wait_all_tasks_blocked(QUIET_S)
+            if has_runnable_thread():
+                continue
             if self._next_round.statistics().tasks_waiting and not self._unanswered:
                 # Repeated polls of a save measure the disk, not the network.
                 self.rounds += not self._is_saving
