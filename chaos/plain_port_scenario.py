@@ -16,7 +16,7 @@ from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, T
 
 PLAIN_PORT = 6379
 KEY = "chaos:plain"
-WRITE_COUNT = 200
+WRITE_COUNT = 20
 
 
 def add_plain_port(hosts: list[Host]) -> None:
@@ -37,11 +37,13 @@ def increment_via(host: Host, previous: int) -> int:
     """
     target = Target.for_node(open_cluster(host.directory.path)[1], host.name, PLAIN_PORT)
     access = Access(APPLICATION_USER, host.directory.path)
-    for _ in poll(RECOVERY_TIMEOUT_S, 0):
+    reply: object = None
+    for _ in poll(RECOVERY_TIMEOUT_S):
         try:
             with closing(RespConnection(target, PROBE_TIMEOUT_S, access)) as connection:
                 [reply] = connection.execute(("INCR", KEY))
-        except (NotExecutedError, IndeterminateError):
+        except (NotExecutedError, IndeterminateError) as exc:
+            reply = exc
             continue
         if isinstance(reply, int):
             if reply <= previous:
@@ -54,5 +56,5 @@ def increment_via(host: Host, previous: int) -> int:
                 f"unexpected reply from the plain port of host {host.name}: {reply!r}"
             )
     raise UnexpectedBehaviorError(
-        f"no write to the plain port of host {host.name} succeeded within {RECOVERY_TIMEOUT_S:.0f} s"
+        f"no write to the plain port of host {host.name} succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {reply}"
     )

@@ -25,9 +25,9 @@ CLIENT_LIMIT_EVENTS = ("maxclients", "descriptors")
 
 def _run_matrix(*args: str) -> int:
     """Run a part of the matrix, assert that no cell fails, and return the number of cells that passed."""
-    run = subprocess.run(
-        [*pycluster(), "chaos", "--matrix", *args], capture_output=True, text=True, check=False
-    )
+    argv = [*pycluster(), "chaos", "--matrix", *args]
+    # Linux divides CPU time among sessions, so the runner must not share the session of all test workers.
+    run = subprocess.run(argv, capture_output=True, text=True, check=False, start_new_session=True)
     assert (run.returncode, run.stderr) == (0, ""), run.stdout
     counts = re.search(r"^(\d+) passed, 0 violated, 0 inconclusive, ", run.stdout, re.MULTILINE)
     assert counts is not None, run.stdout

@@ -56,9 +56,12 @@ def reboot(stage: Stage, *, hosts: slice, fault: BootFault | None) -> None:
 
 def reboot_with_late_interface(stage: Stage) -> None:
     """Reboot a host that binds all addresses. Its peers cannot reach the interface that is up first."""
-    cluster, wildcard = host_cluster(stage), ("--bind", "*")
-    host = cluster.hosts[1]
-    host.start(*wildcard)
+    cluster = host_cluster(stage)
+    first, host = cluster.hosts[:2]
+    # A systemd unit repeats `--join` at every start.
+    secret = str(first.directory.secret_file)
+    options = ("--bind", "*", "--join", f"{first.name}:{BUS_PORT}", "--secret-file", secret)
+    host.start(*options)
     run_ip_commands(
         host.machine,
         "link add public up type veth peer name uplink",
@@ -66,7 +69,7 @@ def reboot_with_late_interface(stage: Stage) -> None:
         "address add 192.0.2.2/24 dev public",
         "route add default via 192.0.2.1",
     )
-    cluster.reboot([host], *wildcard, fault=missing_address, fault_s=BOOT_FAULT_S)
+    cluster.reboot([host], *options, fault=missing_address, fault_s=BOOT_FAULT_S)
     if host.name not in {each.bus_host for each in cluster.cluster_map.hosts}:
         raise ViolationError(f"host {host.name} announces another address after its reboot")
 

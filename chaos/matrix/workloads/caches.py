@@ -81,9 +81,13 @@ class Guards(Workload):
 
     def prepare(self) -> None:
         self._ids = GrowingSet("guarded IDs")
-        self._cache = Cache(self.connect(), prefix=f"{self.name}:")
+        reader, writer = self.connect(), self.connect()
+        # Connect first, because a cache allows less time for a handshake, and a retry has new clients.
+        reader.dbsize()
+        writer.dbsize()
+        self._cache = Cache(reader, prefix=f"{self.name}:")
         self._reader = PenetrationGuard(self._cache, "ids", capacity=10_000)
-        self._writer = PenetrationGuard(Cache(self.connect(), prefix=f"{self.name}:"), "ids", capacity=10_000)
+        self._writer = PenetrationGuard(Cache(writer, prefix=f"{self.name}:"), "ids", capacity=10_000)
         if not self._writer.rebuild(list) or self._load(["absent"]):
             raise NoProgressError("the guard rules out nothing")
 
