@@ -1,8 +1,9 @@
 """Copies function libraries from the source of an import to the target."""
 
 from pycluster.client import AsyncCluster, ResponseError
+from pycluster.transfer.concurrency import gather
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.replies import as_target_error, is_unknown_command, raise_first_error
+from pycluster.transfer.replies import as_target_error, is_unknown_command
 
 EMPTY_DUMP_BYTES = 10
 """The size of a FUNCTION DUMP payload without libraries: only the version and checksum."""
@@ -29,4 +30,6 @@ async def dump_functions(source: AsyncCluster[bytes]) -> bytes:
 async def restore_functions(target: AsyncCluster[bytes], payload: bytes) -> None:
     """Load libraries on all primaries of the target. Raises `TargetError`."""
     with as_target_error("cannot load the source's functions into the cluster"):
-        raise_first_error(await target.execute_all("FUNCTION", "RESTORE", payload, "REPLACE"))
+        # `execute_all` would reload the slots during the write pause, possibly on a new connection.
+        args = ("FUNCTION", "RESTORE", payload, "REPLACE")
+        await gather(lambda node: target.execute(*args, node=node), target.primaries)

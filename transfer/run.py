@@ -7,14 +7,14 @@ from functools import partial
 import attrs
 import trio
 
-from pycluster.client import AsyncCluster, ClusterError
+from pycluster.client import Address, AsyncCluster, ClusterError
 from pycluster.runtime import clock
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.comparison import PENDING_CHANGES_MAX, Comparison, VerificationResult
 from pycluster.transfer.concurrency import gather, run_all
 from pycluster.transfer.databases import connect_database
 from pycluster.transfer.errors import SourceError, VerificationError
-from pycluster.transfer.freshness import FreshnessVerifier
+from pycluster.transfer.freshness import FreshnessVerifier, Position
 from pycluster.transfer.functions import dump_functions, restore_functions
 from pycluster.transfer.lag import LagTracker
 from pycluster.transfer.persistence import PAUSE_EXPIRED_ERROR, TargetPersister
@@ -115,6 +115,8 @@ class Import:
         self._are_indexes_listed = False
         self._source_reads, self._target_reads = PrefetchedReads(), PrefetchedReads()
         self._persister = TargetPersister(target.options)
+        self._copied_positions: dict[Address, Position] = {}
+        self._poll_lock = trio.Lock()
         self._pause_end_ms = 0
 
     async def run(self) -> VerificationResult:
@@ -300,6 +302,11 @@ class Import:
             closing(self._source_reads),
             closing(self._target_reads),
         ):
+            # This reloads the slots, so that the functions reach every primary.
+            await self._target.execute_all("PING")
+            # Otherwise, a first heartbeat during the pause would cause this lookup.
+            await self._catalog.prefetch([(b"PING",), (b"REPLCONF", b"GETACK", b"*")])
+            self._record_positions()
             await gather(_run_in_thread, [source_check.prepare, target_check.prepare])
             for reads, client in ((self._source_reads, self._source), (self._target_reads, self._target)):
                 await _run_in_thread(partial(reads.connect, client.primaries[0], client.options))
@@ -314,8 +321,9 @@ class Import:
         Returns None if deletions may have been missed since the last full comparison.
         """
         pause_s = self._plan.pause_ms / 1_000
-        started_ms = clock.monotonic_ms()
-        self._pause_end_ms = started_ms + self._plan.pause_ms
+        async with self._poll_lock:
+            started_ms = clock.monotonic_ms()
+            self._pause_end_ms = started_ms + self._plan.pause_ms
         self._progress.report(f"pausing writes on the source for at most {pause_s:g} s")
         keep_paused = False
         try:
@@ -330,6 +338,7 @@ class Import:
                 if self._needs_full_comparison():
                     return None
                 changes = self._lag.applied_command_count
+                self._record_positions()
                 functions = await dump_functions(self._source)
                 await run_all(
                     self._check_source_slots,
@@ -378,8 +387,12 @@ class Import:
             self._progress.report("function libraries were copied")
 
     def _check_sources_current(self, verifier: FreshnessVerifier) -> None:
-        for source in self._lag.sources:
-            verifier.check_copied_position(source.address, source.applied_position)
+        for address, position in self._copied_positions.items():
+            verifier.check_copied_position(address, position)
+
+    def _record_positions(self) -> None:
+        """Record the positions to check. A later heartbeat would be ahead of the prefetched replies."""
+        self._copied_positions = {each.address: each.applied_position for each in self._lag.sources}
 
     def _check_targets_current(self, verifier: FreshnessVerifier) -> None:
         for primary in self._target.primaries:
@@ -404,9 +417,10 @@ class Import:
     async def _show_progress(self) -> None:
         while True:
             # During the pause, a poll could occupy a connection and make the verification open another one.
-            is_paused = clock.monotonic_ms() < self._pause_end_ms
-            if not is_paused and all(source.snapshot_applied for source in self._lag.sources):
-                await self._lag.poll()
+            async with self._poll_lock:
+                is_paused = clock.monotonic_ms() < self._pause_end_ms
+                if not is_paused and all(source.snapshot_applied for source in self._lag.sources):
+                    await self._lag.poll()
             self._progress.show(self._progress_state())
             await trio.sleep(POLL_INTERVAL_S)
 
