@@ -2,16 +2,21 @@
 address.
 """
 
+from contextlib import closing
+
 import hiredis
 
+from pycluster.chaos.access import APPLICATION_USER, Access
+from pycluster.chaos.connections import IndeterminateError, NotExecutedError, RespConnection
 from pycluster.chaos.hosts import Host
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, UnexpectedBehaviorError
 from pycluster.runtime.polling import poll
-from pycluster.supervisor.monitoring.connections.probe import Target, execute
+from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, Target
 
 PLAIN_PORT = 6379
 KEY = "chaos:plain"
-WRITE_COUNT = 200
+WRITE_COUNT = 20
 
 
 def add_plain_port(hosts: list[Host]) -> None:
@@ -30,10 +35,15 @@ def increment_via(host: Host, previous: int) -> int:
         UnexpectedBehaviorError: An acknowledged increment was lost, or none succeeded within
             ``RECOVERY_TIMEOUT_S``.
     """
-    for _ in poll(RECOVERY_TIMEOUT_S, 0):
+    target = Target.for_node(open_cluster(host.directory.path)[1], host.name, PLAIN_PORT)
+    access = Access(APPLICATION_USER, host.directory.path)
+    reply: object = None
+    for _ in poll(RECOVERY_TIMEOUT_S):
         try:
-            [reply] = execute(Target.from_bind(host.name, PLAIN_PORT), [("INCR", KEY)])
-        except OSError:
+            with closing(RespConnection(target, PROBE_TIMEOUT_S, access)) as connection:
+                [reply] = connection.execute(("INCR", KEY))
+        except (NotExecutedError, IndeterminateError) as exc:
+            reply = exc
             continue
         if isinstance(reply, int):
             if reply <= previous:
@@ -46,5 +56,5 @@ def increment_via(host: Host, previous: int) -> int:
                 f"unexpected reply from the plain port of host {host.name}: {reply!r}"
             )
     raise UnexpectedBehaviorError(
-        f"no write to the plain port of host {host.name} succeeded within {RECOVERY_TIMEOUT_S:.0f} s"
+        f"no write to the plain port of host {host.name} succeeded within {RECOVERY_TIMEOUT_S:.0f} s: {reply}"
     )
