@@ -346,11 +346,7 @@ class AsyncCache:
             tags = first.request.tags
             reads.append(None)
             try:
-                if driver.direct is not None and (
-                    replies := driver.direct.send([first.args, *tags.read_args], read_through.may_bypass)
-                ):
-                    first.raw, first.versions = replies.pop(0), replies
-                elif tags.read_commands:
+                if tags.read_commands:
                     first.raw, *first.versions = await driver.client.run_each(
                         [first.command(), *tags.read_commands], read_through.budget
                     )

@@ -344,11 +344,7 @@ class Cache:
             tags = first.request.tags
             reads.append(None)
             try:
-                if driver.direct is not None and (
-                    replies := driver.direct.send([first.args, *tags.read_args], read_through.may_bypass)
-                ):
-                    first.raw, first.versions = replies.pop(0), replies
-                elif tags.read_commands:
+                if tags.read_commands:
                     first.raw, *first.versions = driver.client.run_each(
                         [first.command(), *tags.read_commands], read_through.budget
                     )

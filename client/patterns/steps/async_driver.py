@@ -86,10 +86,13 @@ class AsyncDriver:
 
     def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
         """Send one command without the cost of steps. See :meth:`BlockingDriver.send`."""
-        request = idempotent_request(args)
-        return self._send_fail_open(args[1], request, fallback) if fail_open else self.client.run(request)
+        return self.send_request(idempotent_request(args), fail_open, fallback)
 
-    async def _send_fail_open(self, key: str, request: Request[Any], fallback: Any) -> Any:
+    def send_request(self, request: Request[Any], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
+        """Like :meth:`send`, for any request."""
+        return self._send_fail_open(request.key, request, fallback) if fail_open else self.client.run(request)
+
+    async def _send_fail_open(self, key: Any, request: Request[Any], fallback: Any) -> Any:
         breaker = self.client.breaker
         if breaker.is_open and not await self.run(is_available(breaker, key)):
             return fallback

@@ -28,7 +28,7 @@ from pycluster.client.patterns.steps.steps import (
     idempotent_request,
 )
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.request import KeyReads
+from pycluster.client.protocol.request import KeyReads, Request
 from pycluster.client.routing.circuit_breaker import RetryBudget, is_outage, pipeline_timeout_s
 
 R = TypeVar("R")
@@ -114,6 +114,21 @@ class BlockingDriver:
             if not (fail_open and is_outage(exc)):
                 raise
             record_failure(self.client.breaker, args[1], exc)
+            return fallback
+
+    def send_request(self, request: Request[Any], fail_open: bool, fallback: Any = None) -> Any:
+        """Like :meth:`send`, for any request."""
+        if not fail_open:
+            return self.client.run(request)
+        breaker = self.client.breaker
+        if breaker.is_open and not self.run(is_available(breaker, str(request.key))):
+            return fallback
+        try:
+            return self.client.run(request, breaker.budget)
+        except ClusterError as exc:
+            record_failure(breaker, str(request.key), exc)
+            if not is_outage(exc):
+                raise
             return fallback
 
     def runner(self, hurry: RetryBudget | None) -> Runner:
