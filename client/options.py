@@ -10,6 +10,7 @@ import attrs
 from attrs.validators import ge, gt, in_, instance_of, optional
 
 from pycluster.client.address import Address
+from pycluster.client.connections.timing import ConnectLatency
 from pycluster.client.events import Event
 from pycluster.client.protocol.tokens import TokenSource
 from pycluster.client.unix_sockets import UnixSockets
@@ -88,7 +89,8 @@ class ClientOptions:
             version 2, a near cache's tracking connections and ``dedicated(protocol=3)`` still use RESP3.
         timeout_s: The timeout for a command, a pipeline or the wait for a connection, including redirects and
             retries.
-        connect_timeout_s: The timeout for opening one connection, including its handshake.
+        connect_timeout_s: The timeout for each round trip of opening a connection. It excludes the DNS
+            lookup.
         pool_size_max: The maximum number of connections per node. If all are in use, callers wait for a free
             connection until their timeout expires.
         retries_max: The maximum number of retries when a node is unreachable or loading, the cluster is
@@ -112,6 +114,7 @@ class ClientOptions:
             undecodable bytes become surrogates, which are sent back unchanged.
         timeout_ms: ``timeout_s`` in whole milliseconds, at least 1.
         known_sockets: The Unix sockets that nodes have advertised.
+        latency: The measured duration of connecting.
         tokens: The sessions for idempotency tokens.
     """
 
@@ -137,6 +140,7 @@ class ClientOptions:
     # Precomputed, because every command needs it.
     timeout_ms: int = attrs.field(init=False)
     known_sockets: UnixSockets = attrs.field(init=False, factory=UnixSockets, eq=False, repr=False)
+    latency: ConnectLatency = attrs.field(init=False, factory=ConnectLatency, eq=False, repr=False)
     tokens: TokenSource = attrs.field(init=False, factory=TokenSource, eq=False, repr=False)
 
     @timeout_ms.default
@@ -163,3 +167,8 @@ class ClientOptions:
     def connect_timeout_ms(self) -> int:
         """``connect_timeout_s`` in whole milliseconds, at least 1."""
         return max(1, round(self.connect_timeout_s * 1_000))
+
+    @property
+    def open_timeout_ms(self) -> int:
+        """The total time for opening a connection that no command's deadline limits."""
+        return self.timeout_ms + 2 * self.connect_timeout_ms

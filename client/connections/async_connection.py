@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import math
 import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, cast
 
 import anyio
+import anyio.to_thread
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_readiness import (
@@ -17,9 +19,10 @@ from pycluster.client.connections.async_readiness import (
     wait_writable,
 )
 from pycluster.client.connections.channel import Channel
-from pycluster.client.connections.dialing import Dialer, resolution_error, resolve_numeric
+from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.connections.timing import ConnectTimer
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -50,8 +53,7 @@ class AsyncConnection(Channel):
     async def open(cls, address: Address, options: ClientOptions) -> AsyncConnection:
         """Connect and perform the handshake.
 
-        The attempt is limited to ``connect_timeout_s`` and to half of the time until the caller's deadline,
-        which leaves time to try another node.
+        :class:`~pycluster.client.connections.timing.ConnectTimer` limits the attempt.
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.
@@ -60,40 +62,43 @@ class AsyncConnection(Channel):
         """
         dialed = options.dial_address(address)
         remaining_s = anyio.current_effective_deadline() - anyio.current_time()
-        limit_s = min(remaining_s / 2, options.connect_timeout_s)
-        with anyio.move_on_after(limit_s):
-            if unix_connection := await cls._open_unix(address, options):
-                return unix_connection
-            connection = await cls._from_socket(await _connect(dialed), address, options)
-            # The handshake may have just revealed the node's Unix socket.
-            if unix_connection := await cls._open_unix(address, options):
-                connection.close()
-                return unix_connection
-            return connection
-        raise ConnectionFailedError(address, f"no connection within {limit_s:.3g} s")
+        available_ms = options.open_timeout_ms if math.isinf(remaining_s) else round(remaining_s * 1_000)
+        timer = ConnectTimer(options.latency, options.connect_timeout_ms, available_ms)
+        if unix_connection := await cls._open_unix(address, options, timer):
+            return unix_connection
+        if timer.remaining_ms() <= 0:
+            raise ConnectionFailedError(address, TIMED_OUT)
+        connection = await cls._from_socket(await _connect(dialed, timer), address, options, timer)
+        # The handshake may have just revealed the node's Unix socket.
+        if unix_connection := await cls._open_unix(address, options, timer):
+            connection.close()
+            return unix_connection
+        return connection
 
     @classmethod
-    async def _open_unix(cls, address: Address, options: ClientOptions) -> AsyncConnection | None:
+    async def _open_unix(
+        cls, address: Address, options: ClientOptions, timer: ConnectTimer
+    ) -> AsyncConnection | None:
         """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
         try:
-            return await cls._from_socket(sock, address, options)
+            return await cls._from_socket(sock, address, options, timer)
         except ClusterError:
             options.known_sockets.forget(address)
             return None
 
     @classmethod
     async def _from_socket(
-        cls, sock: socket.socket, address: Address, options: ClientOptions
+        cls, sock: socket.socket, address: Address, options: ClientOptions, timer: ConnectTimer
     ) -> AsyncConnection:
         """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
-                sock = await _start_tls(sock, address, options.ssl_context)
+                sock = await _start_tls(sock, address, options.ssl_context, timer)
             connection = cls(sock, address, options)
-            await connection._handshake(options)
+            await connection._handshake(options, timer)
         except ConnectionLostError as exc:
             sock.close()
             raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
@@ -102,12 +107,14 @@ class AsyncConnection(Channel):
             raise
         return connection
 
-    async def _handshake(self, options: ClientOptions) -> None:
+    async def _handshake(self, options: ClientOptions, timer: ConnectTimer) -> None:
         steps = handshake_steps(options, self.address, own_address(self._socket))
         commands = next(steps)
         while True:
-            await self.write(b"".join(map(pack, commands)))
-            replies = [check_admitted(await self.read(binary=False), self.address) for _ in commands]
+            with _fail_at(timer.deadline_ms, self.address):
+                await self.write(b"".join(map(pack, commands)))
+                replies = [check_admitted(await self.read(binary=False), self.address) for _ in commands]
+            timer.record_response(is_last=True)
             try:
                 commands = steps.send(replies)
             except StopIteration as stop:
@@ -230,7 +237,18 @@ class AsyncConnection(Channel):
             self.receive()
 
 
-async def _start_tls(sock: socket.socket, address: Address, context: ssl.SSLContext) -> socket.socket:
+@contextmanager
+def _fail_at(deadline_ms: int, address: Address, reason: str = TIMED_OUT) -> Iterator[None]:
+    """Cancel the block at the deadline and raise ConnectionFailedError."""
+    with anyio.move_on_after((deadline_ms - monotonic_ms()) / 1_000):
+        yield
+        return
+    raise ConnectionFailedError(address, reason)
+
+
+async def _start_tls(
+    sock: socket.socket, address: Address, context: ssl.SSLContext, timer: ConnectTimer
+) -> socket.socket:
     """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
     with defer_forks():  # lazy: OpenSSL is slow to load
         from pycluster.client.connections.tls import SSLError, TlsSocket
@@ -238,7 +256,9 @@ async def _start_tls(sock: socket.socket, address: Address, context: ssl.SSLCont
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            await wait_readable(sock)
+            with _fail_at(timer.deadline_ms, address):
+                await wait_readable(sock)
+            timer.record_response()
     except SSLError as exc:
         raise TlsError(address, str(exc)) from exc
     except OSError as exc:
@@ -246,17 +266,17 @@ async def _start_tls(sock: socket.socket, address: Address, context: ssl.SSLCont
     return cast(socket.socket, tls)
 
 
-async def _connect(address: Address) -> socket.socket:
+async def _connect(address: Address, timer: ConnectTimer) -> socket.socket:
     """Return a connected, non-blocking socket. Raises ConnectionFailedError."""
-    try:
-        address_infos = resolve_numeric(address) or await anyio.getaddrinfo(
-            address.host, address.port, type=socket.SOCK_STREAM
-        )
-    except (OSError, UnicodeError) as exc:
-        raise resolution_error(address, exc) from exc
-    with Dialer(address, address_infos) as dialer:
+    with _fail_at(timer.end_ms, address, "the DNS lookup timed out"):
+        address_infos = resolve_numeric(address) or await anyio.to_thread.run_sync(
+            resolve, address, timer.latency, abandon_on_cancel=True, limiter=anyio.CapacityLimiter(1)
+        )  # the application may have exhausted the default limiter
+    timer.start()
+    with _fail_at(timer.deadline_ms, address), Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := monotonic_ms())) is None:
             until_next_ms = dialer.next_attempt_delay_ms(now_ms)
             timeout_s = math.inf if until_next_ms is None else until_next_ms / 1_000
             await wait_any(wait_writable, dialer.attempts.values(), timeout_s)
+        timer.record_response()
         return sock

@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
-from pycluster.client.connections.dialing import Dialer, resolution_error
+from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
 from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
+from pycluster.client.connections.timing import ConnectTimer
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -38,8 +39,6 @@ if TYPE_CHECKING:
 
 RECV_TIMEOUT_MS: Final = 2
 """The value of ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by then."""
-
-_TIMED_OUT: Final = "Connection timed out"
 
 
 class Connection(Channel):
@@ -76,8 +75,7 @@ class Connection(Channel):
     def open(cls, address: Address, options: ClientOptions, *, deadline_ms: int) -> Connection:
         """Connect and perform the handshake.
 
-        The attempt is limited to ``connect_timeout_s`` and to half of the time until the deadline, which
-        leaves time to try another node.
+        :class:`~pycluster.client.connections.timing.ConnectTimer` limits the attempt.
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.
@@ -85,39 +83,40 @@ class Connection(Channel):
                 :func:`~pycluster.client.connections.handshake.handshake_steps`.
         """
         dialed = options.dial_address(address)
-        now_ms = clock.monotonic_ms()
-        deadline_ms = now_ms + min((deadline_ms - now_ms) // 2, options.connect_timeout_ms)
-        if unix_connection := cls._open_unix(address, options, deadline_ms):
+        timer = ConnectTimer(options.latency, options.connect_timeout_ms, deadline_ms - clock.monotonic_ms())
+        if unix_connection := cls._open_unix(address, options, timer):
             return unix_connection
-        connection = cls._from_socket(_connect(dialed, deadline_ms), address, options, deadline_ms)
+        if timer.remaining_ms() <= 0:
+            raise ConnectionFailedError(address, TIMED_OUT)
+        connection = cls._from_socket(_connect(dialed, timer), address, options, timer)
         # The handshake may have just revealed the node's Unix socket.
-        if unix_connection := cls._open_unix(address, options, deadline_ms):
+        if unix_connection := cls._open_unix(address, options, timer):
             connection.close()
             return unix_connection
         return connection
 
     @classmethod
-    def _open_unix(cls, address: Address, options: ClientOptions, deadline_ms: int) -> Connection | None:
+    def _open_unix(cls, address: Address, options: ClientOptions, timer: ConnectTimer) -> Connection | None:
         """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
         try:
-            return cls._from_socket(sock, address, options, deadline_ms)
+            return cls._from_socket(sock, address, options, timer)
         except ClusterError:
             options.known_sockets.forget(address)
             return None
 
     @classmethod
     def _from_socket(
-        cls, sock: socket.socket, address: Address, options: ClientOptions, deadline_ms: int
+        cls, sock: socket.socket, address: Address, options: ClientOptions, timer: ConnectTimer
     ) -> Connection:
         """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
-                sock = _start_tls(sock, address, options.ssl_context, deadline_ms)
+                sock = _start_tls(sock, address, options.ssl_context, timer)
             connection = cls(sock, address, options)
-            connection._handshake(options, deadline_ms)
+            connection._handshake(options, timer)
         except (ConnectionLostError, DeadlineExceededError) as exc:
             sock.close()
             raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
@@ -130,15 +129,16 @@ class Connection(Channel):
         self.direct_descriptor = -1  # another file may get the same number
         super().close()
 
-    def _handshake(self, options: ClientOptions, deadline_ms: int) -> None:
+    def _handshake(self, options: ClientOptions, timer: ConnectTimer) -> None:
         steps = handshake_steps(options, self.address, own_address(self._socket))
         commands = next(steps)
         while True:
-            self.write(b"".join(map(pack, commands)), deadline_ms=deadline_ms)
+            self.write(b"".join(map(pack, commands)), deadline_ms=timer.deadline_ms)
             replies = [
-                check_admitted(self.read(binary=False, deadline_ms=deadline_ms), self.address)
+                check_admitted(self.read(binary=False, deadline_ms=timer.deadline_ms), self.address)
                 for _ in commands
             ]
+            timer.record_response(is_last=True)
             try:
                 commands = steps.send(replies)
             except StopIteration as stop:
@@ -269,7 +269,7 @@ def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
 
 
 def _start_tls(
-    sock: socket.socket, address: Address, context: ssl.SSLContext, deadline_ms: int
+    sock: socket.socket, address: Address, context: ssl.SSLContext, timer: ConnectTimer
 ) -> socket.socket:
     """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
     with defer_forks():  # lazy: OpenSSL is slow to load
@@ -278,8 +278,9 @@ def _start_tls(
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            if not wait_ready({sock.fileno(): READABLE}, deadline_ms - clock.monotonic_ms()):
-                raise ConnectionFailedError(address, _TIMED_OUT)
+            if not wait_ready({sock.fileno(): READABLE}, timer.remaining_ms()):
+                raise ConnectionFailedError(address, TIMED_OUT)
+            timer.record_response()
     except SSLError as exc:
         raise TlsError(address, str(exc)) from exc
     except OSError as exc:
@@ -287,18 +288,17 @@ def _start_tls(
     return cast(socket.socket, tls)
 
 
-def _connect(address: Address, deadline_ms: int) -> socket.socket:
+def _connect(address: Address, timer: ConnectTimer) -> socket.socket:
     """Return a connected socket. Raises ConnectionFailedError."""
-    try:
-        address_infos = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError) as exc:
-        raise resolution_error(address, exc) from exc
+    address_infos = resolve_numeric(address) or resolve(address, timer.latency)
+    timer.start()
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
-            if now_ms >= deadline_ms:
-                raise ConnectionFailedError(address, _TIMED_OUT)
+            if now_ms >= timer.deadline_ms:
+                raise ConnectionFailedError(address, TIMED_OUT)
             until_next_ms = dialer.next_attempt_delay_ms(now_ms)
-            remaining_ms = deadline_ms - now_ms
+            remaining_ms = timer.deadline_ms - now_ms
             wait_ms = remaining_ms if until_next_ms is None else min(remaining_ms, until_next_ms)
             wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms)
+        timer.record_response()
         return sock

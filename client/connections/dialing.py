@@ -1,6 +1,6 @@
 """Happy Eyeballs: connects to a host with several addresses, some of which may be unreachable.
 
-Nothing here blocks. The caller waits for readiness.
+Only :func:`resolve` blocks. The caller waits for readiness.
 """
 
 from __future__ import annotations
@@ -17,15 +17,23 @@ from typing import Any, Final, Self
 
 from pycluster.client.address import Address
 from pycluster.client.connections.readiness import WRITABLE, wait_ready
+from pycluster.client.connections.timing import ConnectLatency
 from pycluster.client.errors import ConnectionFailedError
+from pycluster.runtime import clock
 
 ATTEMPT_DELAY_MS: Final = 250
 """Delay before starting a parallel attempt on the next address (RFC 8305, section 5)."""
+SLOW_LOOKUP_MS: Final = 500
+SLOW_LOOKUP_TTL_MS: Final = 15_000
+"""How long the result of a slow DNS lookup is cached. It exceeds the circuit breaker's longest cooldown."""
+TIMED_OUT: Final = "Connection timed out"
 
 _IN_PROGRESS: Final = (errno.EINPROGRESS, getattr(errno, "WSAEWOULDBLOCK", None))
 
 AddressInfo = tuple[int, int, int, str, Any]
 """One item of the list that ``getaddrinfo`` returns."""
+
+_slow_lookups: dict[Address, tuple[int, Sequence[AddressInfo]]] = {}
 
 
 def interleave_families(address_infos: Iterable[AddressInfo]) -> list[AddressInfo]:
@@ -49,6 +57,28 @@ def resolve_numeric(address: Address) -> Sequence[AddressInfo]:
         )
     except (OSError, UnicodeError):
         return []
+
+
+def resolve(address: Address, latency: ConnectLatency) -> Sequence[AddressInfo]:
+    """Look up a host name. Raises ConnectionFailedError.
+
+    A slow lookup may outlast its caller's deadline, so its result is cached for the next attempt.
+    """
+    start_ms = clock.monotonic_ms()
+    for cached, (expiry_ms, address_infos) in _slow_lookups.copy().items():
+        if start_ms >= expiry_ms:
+            _slow_lookups.pop(cached, None)
+        elif cached == address:
+            return address_infos
+    try:
+        address_infos = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError) as exc:
+        raise ConnectionFailedError(address, getattr(exc, "strerror", None) or str(exc)) from exc
+    end_ms = clock.monotonic_ms()
+    latency.lookup_ms = end_ms - start_ms
+    if end_ms - start_ms >= SLOW_LOOKUP_MS:
+        _slow_lookups[address] = end_ms + SLOW_LOOKUP_TTL_MS, address_infos
+    return address_infos
 
 
 class Dialer:
@@ -123,9 +153,3 @@ def _describe_error(code: int) -> str:
 
         return ctypes.FormatError(code)
     return os.strerror(code)
-
-
-def resolution_error(address: Address, exc: OSError | UnicodeError) -> ConnectionFailedError:
-    """Build the error for an invalid or unresolvable host name."""
-    reason = exc.strerror if isinstance(exc, OSError) else None
-    return ConnectionFailedError(address, reason or str(exc))

@@ -20,7 +20,7 @@ _DATABASE_HINT = "; select a lower database, or raise cluster-databases (databas
 
 
 def handshake_steps(options: ClientOptions, address: Address, own_address: str = "") -> HandshakeSteps:
-    """Negotiate the protocol and authenticate.
+    """Negotiate the protocol and authenticate, in one pipeline.
 
     Tries RESP3 first and falls back to RESP2 if the server does not support HELLO or version 3. A node on the
     same machine is queried for its Unix socket. ``own_address`` is the client's local address, as returned by
@@ -37,17 +37,7 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
     if options.username == INTERNAL_USER:
         yield from _authenticate_internal(options.password or "")
         login = ()
-    protocol = 2
-    if options.protocol == 3:
-        (reply,) = yield [("HELLO", 3, *login)]
-        if not isinstance(reply, ResponseError):
-            protocol = 3
-        elif reply.code != "NOPROTO" and not reply.message.lower().startswith("err unknown command"):
-            raise _handshake_error(reply, address)
     required: list[tuple[str | int, ...]] = []
-    if protocol == 2 and login:
-        # Use the password-only form where possible, because servers that predate ACLs support it too.
-        required.append(login if options.username else ("AUTH", login[-1]))
     if options.database:
         required.append(("SELECT", options.database))
     if options.client_name:
@@ -61,26 +51,44 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
         optional.append(("READONLY",))
     if query_unix_socket := bool(options.unix_sockets and own_address and options.ssl_context is None):
         optional.append(DISCOVERY_COMMAND)
-    replies = yield [*required, *optional]
-    for reply in replies[: len(required)]:
+    if query_consistency := options.tokens.is_consistency_query_due():
+        optional.append(CONSISTENCY_QUERY)
+    protocol = options.protocol
+    if protocol == 3:
+        replies = yield [("HELLO", 3, *login), *required, *optional]
+    if protocol == 2 or _lacks_resp3(replies[0]):
+        protocol = 2
+        if login:
+            # Use the password-only form where possible, because servers that predate ACLs support it too.
+            required.insert(0, login if options.username else ("AUTH", login[-1]))
+        replies = yield [*required, *optional]
+    for reply in replies[: -len(optional)]:
         if isinstance(reply, ResponseError):
             raise _handshake_error(reply, address)
+    reply_to = dict(zip(optional, replies[-len(optional) :], strict=True))
     if options.idempotency_tokens:
-        options.tokens.handle_support_reply(replies[len(required)])
+        options.tokens.handle_support_reply(reply_to[SUPPORT_QUERY])
     if query_unix_socket:
-        options.known_sockets.handle_discovery_reply(address, replies[-1], own_address)
+        options.known_sockets.handle_discovery_reply(address, reply_to[DISCOVERY_COMMAND], own_address)
     if options.tokens.is_consistency_query_due():
-        (reply,) = yield [CONSISTENCY_QUERY]
+        # Only pycluster is sent CONFIG, so a client's first connection must identify the server first.
+        (reply,) = replies[-1:] if query_consistency else (yield [CONSISTENCY_QUERY])
         options.tokens.handle_consistency_reply(reply)
     return protocol
 
 
+def _lacks_resp3(reply: Any) -> bool:
+    return isinstance(reply, ResponseError) and (
+        reply.code == "NOPROTO" or reply.message.lower().startswith("err unknown command")
+    )
+
+
 def check_admitted(reply: Any, address: Address) -> Any:
-    """Return a handshake reply, or raise ConnectionFailedError if the server has too many clients.
+    """Return a handshake reply, or raise ConnectionFailedError if the server is full or in protected mode.
 
     Such a server sends one error and disconnects, so the remaining replies of the batch never arrive.
     """
-    if isinstance(reply, ResponseError) and reply.message.startswith("ERR max number of clients"):
+    if isinstance(reply, ResponseError) and reply.message.startswith(("ERR max number of clients", "DENIED")):
         raise _handshake_error(reply, address)
     return reply
 

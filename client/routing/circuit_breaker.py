@@ -71,6 +71,8 @@ NORMAL_BUDGET: Final = RetryBudget(1_000, 16)
 """The limits while the breaker is closed: long enough for a failover after a primary crashes."""
 PROBE_BUDGET: Final = RetryBudget(500, 2)
 """The limits for probing whether an outage has ended."""
+LONG_PROBE_INTERVAL: Final = 3
+"""Every third probe has twice the time, in case a round trip takes longer than any measured so far."""
 
 
 @attrs.frozen
@@ -97,14 +99,24 @@ class CircuitBreaker:
 
     def __init__(self, router: Router, monotonic_ms: Callable[[], int] = clock.monotonic_ms) -> None:
         self._router, self._monotonic_ms = router, monotonic_ms
+        self._latency = router.options.latency
         self._next_probe_ms: dict[Address | None, int] = {}
         self._is_partial_outage = False  # true once a probe has shown that other nodes respond
         self._next_refusal_log_ms = 0
+        self._failed_probes = 0
 
     @property
     def budget(self) -> RetryBudget:
         """The limits for the next command. They are tighter while the breaker is open."""
-        return PROBE_BUDGET if self._next_probe_ms else NORMAL_BUDGET
+        budget = PROBE_BUDGET if self._next_probe_ms else NORMAL_BUDGET
+        limit_ms = 2 * self._latency.setup_ms  # the command may need a new connection
+        return budget if limit_ms <= budget.limit_ms else RetryBudget(limit_ms, budget.retries_max)
+
+    @property
+    def probe_budget(self) -> RetryBudget:
+        """The limits for the next probe, which usually has to connect."""
+        factor = 1 if (self._failed_probes + 1) % LONG_PROBE_INTERVAL else 2
+        return RetryBudget(self._latency.widen(factor * PROBE_BUDGET.limit_ms), PROBE_BUDGET.retries_max)
 
     @property
     def is_open(self) -> bool:
@@ -118,17 +130,22 @@ class CircuitBreaker:
         node = None if None in self._next_probe_ms else self._node_of(key)
         next_ms = self._next_probe_ms.get(node)
         if next_ms is None:
+            for replaced in self._next_probe_ms.copy().keys() - {None, *self._router.slots.primaries()}:
+                self._next_probe_ms.pop(replaced, None)  # no key would ever probe this node
+                self._is_partial_outage &= self.is_open
             return True
         now_ms = self._monotonic_ms()
         if now_ms < next_ms:
             return False
         self._next_probe_ms[node] = now_ms + COOLDOWN_MS_MAX  # block other probes until this one finishes
+        self._router.refresh.request_before_use(self._node_of(key))
         return Probe(node, now_ms)
 
     def record_probe(self, probe: Probe, *, succeeded: bool) -> None:
         """Record the result of a probe: clear the outage if the node responded, otherwise start a
         cooldown.
         """
+        self._failed_probes = 0 if succeeded else self._failed_probes + 1
         if succeeded:
             self._next_probe_ms.pop(probe.node, None)
             self._is_partial_outage = bool(self._next_probe_ms)

@@ -177,8 +177,18 @@ class Router:
         return Request(args, key, access or spec.access, binary=binary)
 
     def known_addresses(self) -> frozenset[Address]:
-        """Return the addresses of all nodes in the slot table and of the seeds."""
-        return frozenset((*self.slots.primaries(), *self.slots.replicas(), *self.seeds))
+        """Return the addresses of all nodes in the slot table, whose connections are worth keeping.
+
+        A connection to any other seed would hide that the seed's name now resolves to another address.
+        """
+        return frozenset((*self.slots.primaries(), *self.slots.replicas()))
+
+    def query_deadline_ms(self, now_ms: int, deadline_ms: int) -> int:
+        """Return when a refresh stops waiting for one node, including the time to connect."""
+        limit_ms = self.options.latency.widen(self.options.connect_timeout_ms)
+        if not self.slots.loaded:  # the latency is still unknown
+            limit_ms = max(2 * limit_ms, (deadline_ms - now_ms) // min(len(self.seeds), 2))
+        return min(deadline_ms, now_ms + limit_ms)
 
     def refresh_steps(self) -> Generator[Address, Any, None]:
         """Refresh the slot table.

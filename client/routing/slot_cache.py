@@ -258,6 +258,11 @@ class RefreshPolicy:
             self.unresponsive |= {unresponsive}
         self._preferred = preferred or self._preferred
 
+    def request_before_use(self, node: Address | None) -> None:
+        """Request a refresh before the next command to ``node``, regardless of the interval."""
+        self.request(unresponsive=node)
+        self._next_ms = None
+
     def is_due(self, now_ms: int) -> bool:
         """Return whether a refresh was requested and the interval since the last one has elapsed."""
         return self._requested and (self._next_ms is None or now_ms >= self._next_ms)
@@ -278,12 +283,14 @@ class RefreshPolicy:
         """Return the nodes to query, best first.
 
         The order is the preferred node, a few random known nodes, a few seeds, and finally unresponsive
-        nodes.
+        nodes. After every other failed refresh the seeds come first: if the cluster has moved behind its DNS
+        name, the known nodes would use up the time of every refresh.
         """
         shuffled = sorted(set(known))
         rng.shuffle(shuffled)
         shuffled.sort(key=self.unresponsive.__contains__)
         first = [] if self._preferred is None else [self._preferred]
         self._preferred = None
-        order = dict.fromkeys([*first, *shuffled[:REFRESH_KNOWN_NODES_MAX], *list(seeds)[:REFRESH_SEEDS_MAX]])
+        nodes, seeds = [*first, *shuffled[:REFRESH_KNOWN_NODES_MAX]], list(seeds)[:REFRESH_SEEDS_MAX]
+        order = dict.fromkeys(seeds + nodes if self._failures % 2 else nodes + seeds)
         return sorted(order, key=self.unresponsive.__contains__)

@@ -13,7 +13,6 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
 from pycluster.client.routing.circuit_breaker import (
-    PROBE_BUDGET,
     CircuitBreaker,
     RetryBudget,
     is_incomplete_index,
@@ -40,7 +39,7 @@ def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
         return probe
     available = False
     try:
-        yield Send(read_request("EXISTS", key), PROBE_BUDGET)
+        yield Send(read_request("EXISTS", key), breaker.probe_budget)
         available = True
     except ClusterError as exc:
         available = not is_unavailable(exc)

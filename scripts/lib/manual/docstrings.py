@@ -21,6 +21,7 @@ INTERNAL: Final = frozenset(
     Cluster.abandon Cluster.run Cluster.run_each Pipeline.run Pipeline.queue Transaction.run Transaction.queue
     Queued.outcome Cache.fetch Cache.run Cache.forget Cache.drop_copies ClientOptions.tell
     ClientOptions.limit_ms ClientOptions.connect_timeout_ms ClientOptions.timeout_ms ClientOptions.tokens
+    ClientOptions.latency ClientOptions.open_timeout_ms
     ClientOptions.known_sockets NearCache.reset_after_fork NearCache.remember NearCache.lookup
     PubSub.reset_after_fork
     """.split()  # noqa: SIM905

@@ -61,7 +61,7 @@ def test_ip_address_skips_dns_resolution(backend: str, monkeypatch: pytest.Monke
         async with AsyncCluster(*server.address, timeout_s=60, connect_timeout_s=30) as client:
             assert await client.get("a") == b"a"
 
-    monkeypatch.setattr(anyio, "getaddrinfo", None)
+    monkeypatch.setattr("pycluster.client.connections.async_connection.resolve", None)
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)
 
