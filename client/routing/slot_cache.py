@@ -97,11 +97,12 @@ class SlotCache:
     Attributes:
         loaded: Whether the table has been loaded at least once.
         sharded: False for a standalone server, which accepts any combination of keys in one command.
+        shards: The shard of each slot, or None if no known node serves it.
     """
 
     loaded: bool = False
     sharded: bool = True
-    _shards: list[Shard | None] = attrs.field(factory=lambda: [None] * SLOT_COUNT, init=False)
+    shards: list[Shard | None] = attrs.field(factory=lambda: [None] * SLOT_COUNT, init=False)
     _by_primary: dict[Address, Shard] = attrs.field(factory=dict, init=False)
 
     def replace(self, ranges: Iterable[SlotRange]) -> None:
@@ -110,7 +111,7 @@ class SlotCache:
         by_primary: dict[Address, Shard] = {}
         for slot_range in ranges:
             if slot_range.shard is None:
-                previous = self._shards[slot_range.start : slot_range.end + 1]
+                previous = self.shards[slot_range.start : slot_range.end + 1]
                 shards[slot_range.start : slot_range.end + 1] = previous
                 by_primary |= {shard.primary: shard for shard in previous if shard is not None}
             else:
@@ -118,12 +119,12 @@ class SlotCache:
                     slot_range.end + 1 - slot_range.start
                 )
                 by_primary[slot_range.shard.primary] = slot_range.shard
-        self._shards, self._by_primary, self.sharded, self.loaded = shards, by_primary, True, True
+        self.shards, self._by_primary, self.sharded, self.loaded = shards, by_primary, True, True
 
     def replace_with_standalone(self, address: Address) -> None:
         """Assign all slots to one standalone server."""
         shard = Shard(address)
-        self._shards, self._by_primary, self.sharded = [shard] * SLOT_COUNT, {address: shard}, False
+        self.shards, self._by_primary, self.sharded = [shard] * SLOT_COUNT, {address: shard}, False
         self.loaded = True
 
     def apply_moved(self, slot: int, primary: Address) -> None:
@@ -133,11 +134,11 @@ class SlotCache:
             shard = Shard(primary)
             # Copy the dict, because another thread may be iterating over the old one.
             self._by_primary = {**self._by_primary, primary: shard}
-        self._shards[slot] = shard
+        self.shards[slot] = shard
 
     def primary(self, slot: int) -> Address | None:
         """Return the primary of a slot, or None if no known node serves it."""
-        shard = self._shards[slot]
+        shard = self.shards[slot]
         return None if shard is None else shard.primary
 
     def shard_nodes(self, node: Address) -> frozenset[Address]:
@@ -150,7 +151,7 @@ class SlotCache:
         return next(
             (
                 slot
-                for slot, shard in enumerate(self._shards)
+                for slot, shard in enumerate(self.shards)
                 if shard is not None and shard.primary == primary
             ),
             None,
@@ -158,21 +159,21 @@ class SlotCache:
 
     def group_by_primary(self, commands: accelerator.PackedCommands) -> dict[Address | None, list[int]]:
         """Group the commands' positions by primary, or under None if there is no slot or known node."""
-        return commands.group_by_primary(self._shards)
+        return commands.group_by_primary(self.shards)
 
     def failover_candidate(self, slot: int, failed_primary: Address, rng: random.Random) -> Address | None:
         """Pick a random replica that may have been promoted to replace the failed primary ``failed_primary``.
 
         Returns None if ``failed_primary`` is not the slot's primary or has no replicas.
         """
-        shard = self._shards[slot]
+        shard = self.shards[slot]
         if shard is None or shard.primary != failed_primary or not shard.replicas:
             return None
         return rng.choice(shard.replicas)
 
     def pick_read_node(self, slot: int, read_from: ReadFrom, rng: random.Random) -> Address | None:
         """Pick a node to read a slot from, or return None if no known node serves it."""
-        shard = self._shards[slot]
+        shard = self.shards[slot]
         if shard is None:
             return None
         if read_from is ReadFrom.PRIMARY or not shard.replicas:
@@ -191,14 +192,14 @@ class SlotCache:
 
     def track_primaries(self) -> Callable[[Address], Address]:
         """Return a function that maps a current primary to the node that later replaces it, if any."""
-        primaries, shards = self._by_primary, self._shards.copy()
+        primaries, shards = self._by_primary, self.shards.copy()
 
         def current_primary(primary: Address) -> Address:
             if primary in self._by_primary:
                 return primary
             owners = {
                 new.primary
-                for old, new in zip(shards, self._shards, strict=True)
+                for old, new in zip(shards, self.shards, strict=True)
                 if old is not None and old.primary == primary and new is not None
             }
             # An earlier primary receives the command anyway, so it must not get a second copy.
@@ -208,7 +209,7 @@ class SlotCache:
 
     def layout(self) -> list[Address | None]:
         """Return the primary of every slot."""
-        return [None if shard is None else shard.primary for shard in self._shards]
+        return [None if shard is None else shard.primary for shard in self.shards]
 
     def replicas(self) -> tuple[Address, ...]:
         """Return all replicas, grouped by shard."""
