@@ -8,6 +8,7 @@ from functools import partial
 from pycluster.bench.definitions.kinds.django import (
     HIT_CPU,
     HIT_RATIO,
+    NEAR_CACHE,
     RATIOS,
     CachedHit,
     DjangoCall,
@@ -16,13 +17,16 @@ from pycluster.bench.definitions.kinds.django import (
 )
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.ports import Deployment
+from pycluster.bench.runners.django.calls import CALLS
 from pycluster.bench.runners.django.site import Site
 from pycluster.bench.runners.laps import alternate
 from pycluster.bench.runners.setup import Measurements
 from pycluster.bench.servers import ServerKind
 
 LEAD_IN_S = 0.005
-"""Unmeasured calls before each lap, which open the connections and fill the near cache."""
+"""Unmeasured requests before each lap of a cached page."""
+LEAD_IN_LAPS = 3
+"""Unmeasured laps before each lap of a call, which make its keys hot for the near cache."""
 _HIT_PROGRAM = (
     "import json; from pycluster.bench.clients.hits import hit_cpu_us; "
     "print(json.dumps(hit_cpu_us(('127.0.0.1', {port}), ('get', 'untagged'), {calls})))"
@@ -32,14 +36,15 @@ _HIT_PROGRAM = (
 def django_lap(benchmark: DjangoCall, site: Site, turn: int) -> Measurements:
     """Measure the call with each of the site's caches in turn."""
 
-    def run(alias: str, duration_s: float) -> float:
-        if benchmark.call == "cache_page":
-            return _page_time_us(site, alias, duration_s)
-        return float(site.get(f"lap/{alias}/{benchmark.call}?seconds={duration_s}"))
-
     def measure(alias: str) -> float:
-        run(alias, LEAD_IN_S)
-        return run(alias, benchmark.lap_s)
+        if benchmark.call == "cache_page":
+            _page_time_us(site, alias, LEAD_IN_S)
+            return _page_time_us(site, alias, benchmark.lap_s)
+        is_async = benchmark.call == "aget"
+        run = partial(site.lap, alias, CALLS["get" if is_async else benchmark.call], is_async=is_async)
+        for _ in range(LEAD_IN_LAPS if alias == site.aliases.get(NEAR_CACHE) else 0):
+            run()
+        return run().elapsed_us
 
     aliases = list(dict.fromkeys(site.aliases.values()))
     by_alias = dict(zip(aliases, alternate(turn, *(partial(measure, each) for each in aliases)), strict=True))

@@ -1,4 +1,4 @@
-"""Runs `application.py` under gunicorn, with one cache for each measured backend."""
+"""Runs `application.py` under gunicorn or uvicorn, with one cache for each measured backend."""
 
 import contextlib
 import json
@@ -7,7 +7,8 @@ import socket
 import sysconfig
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+from urllib.parse import quote
 
 import attrs
 
@@ -22,10 +23,11 @@ from pycluster.bench.definitions.kinds.django import (
 )
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.cluster.ports import Deployment
+from pycluster.bench.runners.django.calls import CacheCall
 from pycluster.bench.runners.memcached import MEMORY_MB, running_memcached
 from pycluster.bench.runners.setup import Cores, Setup
 from pycluster.bench.servers import (
-    START_TIMEOUT_S,
+    WAIT_TIMEOUT_S,
     ServerKind,
     running_process,
     send_inline,
@@ -35,11 +37,23 @@ from pycluster.bench.servers import (
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 _DJANGO_BACKENDS = "django.core.cache.backends"
+CLUSTER_BACKEND = "pycluster.client.patterns.django.ClusterCache"
+REDIS_BACKEND = f"{_DJANGO_BACKENDS}.redis.RedisCache"
 # The environment of another commit has no Django or gunicorn. Its own packages take precedence.
-_GUNICORN = (
-    f"import sys; sys.path.append({sysconfig.get_path('purelib')!r}); "
-    "from gunicorn.app.wsgiapp import run; run()"
-)
+_GUNICORN = f"""
+import importlib.util, sys
+if not all(map(importlib.util.find_spec, ("django", "gunicorn"))):
+    sys.path.append({sysconfig.get_path("purelib")!r})
+from gunicorn.app.wsgiapp import run
+run()
+"""
+
+
+class Times(NamedTuple):
+    """The elapsed time and the application's CPU time, per call or request."""
+
+    elapsed_us: float
+    cpu_us: float
 
 
 @attrs.frozen(kw_only=True)
@@ -47,18 +61,36 @@ class Site:
     """A running application. ``aliases`` has each backend's name in `CACHES`; a peer has one for all."""
 
     port: int
-    aliases: Mapping[str, str]
+    pid: int
+    aliases: Mapping[str, str] = attrs.field(factory=dict)
     log: Path
 
     def get(self, path: str) -> bytes:
         """Return the body of a page. Raises `BenchError` unless the status is 200."""
         # `http.client` would take about as long as the request that is measured.
-        with socket.create_connection(("127.0.0.1", self.port), START_TIMEOUT_S) as connection:
+        with socket.create_connection(("127.0.0.1", self.port), WAIT_TIMEOUT_S) as connection:
             connection.sendall(f"GET /{path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n".encode())
             head, _, body = b"".join(iter(lambda: connection.recv(65_536), b"")).partition(b"\r\n\r\n")
         if head.split()[1:2] != [b"200"]:
-            raise BenchError(f"the request for /{path} failed: {self.log.read_text().splitlines()[-1]}")
+            raise self.failure(path.partition("?")[0])
         return body
+
+    def lap(
+        self, alias: str, call: CacheCall, *, is_async: bool = False, threads: int = 1, pause_s: float = 0
+    ) -> Times:
+        """Measure ``call.count`` calls in each thread, after an unmeasured lead-in and a pause."""
+        conditions = {
+            "is_async": is_async,
+            "threads": threads,
+            "pause_s": pause_s,
+            "lead_in": call.count // 5,
+        }
+        query = quote(json.dumps(attrs.asdict(call) | conditions))
+        return Times(**json.loads(self.get(f"lap/{alias}?call={query}")))
+
+    def failure(self, path: str) -> BenchError:
+        """Return the error for a failed request, with the last line of the application's log."""
+        return BenchError(f"the request for /{path} failed: {self.log.read_text().splitlines()[-1]}")
 
 
 @contextlib.contextmanager
@@ -66,17 +98,13 @@ def running_site(kind: ServerKind, deployment: Deployment) -> Iterator[Site]:
     """Run the application with the client of ``kind``, and fill its caches. Raises `BenchError`."""
     with contextlib.ExitStack() as stack:
         if kind.name == "pycluster":
-            unpinned = Setup(server_kind("memcached"), Cores(server=None, load=None), quick=False)
-            memcached = stack.enter_context(running_memcached(unpinned, MEMORY_MB))
-            backends = _backend_settings(deployment, memcached.port)
+            backends = _backend_settings(deployment, stack.enter_context(running_pylibmc_cache()))
             aliases = {backend: f"cache{index}" for index, backend in enumerate(BACKENDS)}
         else:
             backends = {CACHE_PORT: _redis_cache(deployment)}
             aliases = dict.fromkeys(BACKENDS, "cache0")
         caches = {aliases[name]: {**each, "KEY_PREFIX": aliases[name]} for name, each in backends.items()}
-        directory = stack.enter_context(temporary_directory())
-        port = stack.enter_context(_running_gunicorn(kind, caches, directory))
-        site = Site(port=port, aliases=aliases, log=directory / "output")
+        site = stack.enter_context(running_application(kind.interpreter, caches))
         # Only an older commit may lack an option.
         if (rejected := json.loads(site.get("fill"))) and kind.checkout is None:
             raise BenchError(f"the client rejected the options of a cache: {rejected}")
@@ -85,10 +113,43 @@ def running_site(kind: ServerKind, deployment: Deployment) -> Iterator[Site]:
         )
 
 
-def _backend_settings(deployment: Deployment, memcached_port: int) -> dict[str, dict[str, Any]]:
+@contextlib.contextmanager
+def running_application(python: str, caches: Mapping[str, Any], *, is_asgi: bool = False) -> Iterator[Site]:
+    """Run one worker of uvicorn, or one synchronous worker of gunicorn. Raises `BenchError`."""
+    port = find_free_port_range(1)
+    if is_asgi:
+        argv = [python, "-m", "uvicorn", "--host=127.0.0.1", f"--port={port}", "--no-access-log"]
+        argv += [f"--timeout-keep-alive={WAIT_TIMEOUT_S:.0f}", "--factory", "application:create_asgi"]
+    else:
+        argv = [python, "-c", _GUNICORN, f"--bind=127.0.0.1:{port}", "--timeout=0", "application:create()"]
+
+    def is_ready() -> bool:
+        return send_inline(port, b"GET / HTTP/1.0\r\n").startswith(b"HTTP/")
+
+    with temporary_directory() as directory:
+        shutil.copy(Path(__file__).with_name("application.py"), directory)
+        (directory / "caches.json").write_text(json.dumps(caches))
+        # All instances would share one control socket. Versions without that socket ignore the setting.
+        (directory / "gunicorn.conf.py").write_text("control_socket_disable = True\n")
+        with running_process("the Django site", argv, is_ready, core=None, directory=directory) as pid:
+            yield Site(port=port, pid=pid, log=directory / "output")
+
+
+@contextlib.contextmanager
+def running_pylibmc_cache() -> Iterator[dict[str, Any]]:
+    """Run memcached, and yield the settings of a cache that uses it."""
+    unpinned = Setup(server_kind("memcached"), Cores(server=None, load=None), quick=False)
+    with running_memcached(unpinned, MEMORY_MB) as server:
+        yield {
+            "BACKEND": f"{_DJANGO_BACKENDS}.memcached.PyLibMCCache",
+            "LOCATION": f"127.0.0.1:{server.port}",
+        }
+
+
+def _backend_settings(deployment: Deployment, pylibmc: dict[str, Any]) -> dict[str, dict[str, Any]]:
     def cluster_cache(**options: Any) -> dict[str, Any]:
         return {
-            "BACKEND": "pycluster.client.patterns.django.ClusterCache",
+            "BACKEND": CLUSTER_BACKEND,
             "LOCATION": f"redis://127.0.0.1:{deployment.ports['node port']}",
             "OPTIONS": {"serializer": "pickle", **options},
         }
@@ -98,31 +159,11 @@ def _backend_settings(deployment: Deployment, memcached_port: int) -> dict[str, 
         TCP: cluster_cache(unix_sockets=False),
         NEAR_CACHE: cluster_cache(near_cache=True),
         CACHE_PORT: _redis_cache(deployment),
-        PYLIBMC: {
-            "BACKEND": f"{_DJANGO_BACKENDS}.memcached.PyLibMCCache",
-            "LOCATION": f"127.0.0.1:{memcached_port}",
-        },
-        LOCMEM: {"BACKEND": f"{_DJANGO_BACKENDS}.locmem.LocMemCache"},
+        PYLIBMC: pylibmc,
+        LOCMEM: {"BACKEND": f"{_DJANGO_BACKENDS}.locmem.LocMemCache", "OPTIONS": {"MAX_ENTRIES": 10_000}},
     }
 
 
 def _redis_cache(deployment: Deployment) -> dict[str, Any]:
     location = f"redis://127.0.0.1:{deployment.ports['cache port']}"
-    return {"BACKEND": f"{_DJANGO_BACKENDS}.redis.RedisCache", "LOCATION": location}
-
-
-@contextlib.contextmanager
-def _running_gunicorn(kind: ServerKind, caches: Mapping[str, Any], directory: Path) -> Iterator[int]:
-    """Run one synchronous worker in ``directory``, and yield its port."""
-    port = find_free_port_range(1)
-    shutil.copy(Path(__file__).with_name("application.py"), directory)
-    (directory / "caches.json").write_text(json.dumps(caches))
-    # All instances would share one control socket. Versions without that socket ignore the setting.
-    (directory / "gunicorn.conf.py").write_text("control_socket_disable = True\n")
-    argv = [kind.interpreter, "-c", _GUNICORN, "--bind", f"127.0.0.1:{port}", "application:create()"]
-
-    def is_ready() -> bool:
-        return send_inline(port, b"GET / HTTP/1.0\r\n").startswith(b"HTTP/")
-
-    with running_process("gunicorn", argv, is_ready, core=None, directory=directory):
-        yield port
+    return {"BACKEND": REDIS_BACKEND, "LOCATION": location}
