@@ -14,6 +14,8 @@ class CuttingProxy:
         address: The address to connect to.
         has_cut: Whether the last `cut` has happened.
         drops_after_cut: How many of the connections that follow a cut are closed at once.
+        round_trips: How often a reply has followed a request.
+        reply_bytes: The total size of the replies.
     """
 
     def __init__(self, server: tuple[str, int]) -> None:
@@ -21,7 +23,7 @@ class CuttingProxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address: tuple[str, int] = self._listener.getsockname()
         self.has_cut = False
-        self.drops_after_cut = 0
+        self.drops_after_cut = self.round_trips = self.reply_bytes = 0
         self._direction, self._remaining, self._is_silent = "", 0, False
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -44,7 +46,11 @@ class CuttingProxy:
             for end in (client, server):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             routes = {client: ("request", server), server: ("reply", client)}
+            direction = ""
             while data := (source := select.select(list(routes), [], [])[0][0]).recv(65_536):
+                if source is server:
+                    self.round_trips += direction == "request"
+                    self.reply_bytes += len(data)
                 direction, target = routes[source]
                 if direction == self._direction:
                     if len(data) > self._remaining:

@@ -31,8 +31,7 @@ from pycluster.client.patterns.steps.steps import (
     Sleep,
     Steps,
 )
-from pycluster.client.patterns.values.envelope import FLAG_ERROR
-from pycluster.client.patterns.values.values import EncodedValue
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -296,7 +295,7 @@ class BatchLoad:
             locks = [one for one in claims.values() if one.token]
             return cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_TTL_MS) for one in locks])
 
-        started_us, swaps, encoded = clock.monotonic_us(), dict[Any, Swap](), dict[Any, EncodedValue]()
+        started_us, swaps, encoded = clock.monotonic_us(), dict[Any, Swap](), dict[Any, Entry]()
         for flight in flights.values():
             flight.loaded_at = self.read_through.flights.tick()
         outer, self.missing = _active_flights.get(), names
@@ -311,9 +310,9 @@ class BatchLoad:
                 _active_flights.set(outer)
             for name in flights:
                 encoded[name], ttl_ms = self._encode(name, loaded, started_us, tags)
-                if ttl_ms and name in claims and (yield from self._store_parts(name, encoded[name], ttl_ms)):
+                if ttl_ms and name in claims:
                     claim = claims.pop(name)
-                    swaps[name] = Swap(claim.key, claim.raw, encoded[name].head, ttl_ms)
+                    swaps[name] = Swap(claim.key, claim.raw, encoded[name].raw, ttl_ms)
         except GeneratorExit:
             raise
         except BaseException as exc:
@@ -333,11 +332,11 @@ class BatchLoad:
         for name in intact:
             flights[name].mark_verified(sent_at, first.tags)
         self._found |= {name: loaded.get(name, _ABSENT) for name in names}
-        self._complete_flights(names, led, {name: LoadOutcome(one.entry) for name, one in encoded.items()})
+        self._complete_flights(names, led, {name: LoadOutcome(one) for name, one in encoded.items()})
 
     def _encode(
         self, name: Any, loaded: Mapping[Any, Any], started_us: int, tags: bytes
-    ) -> tuple[EncodedValue, int]:
+    ) -> tuple[Entry, int]:
         """Return the encoded value for ``name`` and its TTL. A TTL of 0 means that it is not stored."""
         requests = self.requests[name]
         if name in loaded:
@@ -346,14 +345,6 @@ class BatchLoad:
             encoded, _ = self.read_through.encode(requests, OMITTED_KEY_MARKER, started_us, tags, FLAG_ERROR)
             fresh_ms = requests.policy.omitted_ttl_ms
         return encoded, fresh_ms + requests.policy.stale_ms if fresh_ms else 0
-
-    def _store_parts(self, name: Any, encoded: EncodedValue, ttl_ms: int) -> Steps[bool]:
-        try:
-            yield from self.read_through.values.store_parts(encoded, ttl_ms)
-            return True
-        except ClusterError as exc:
-            self.read_through.handle_cluster_error(exc, self.requests[name].key)
-            return False
 
     def _store_and_unlock(
         self, claims: Mapping[Any, Claim], swaps: Mapping[Any, Swap], tags: bytes | None

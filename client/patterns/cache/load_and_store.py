@@ -15,7 +15,7 @@ from pycluster.client.patterns.cache.failures import (
     encode_failure,
 )
 from pycluster.client.patterns.cache.holders import running_loader
-from pycluster.client.patterns.cache.load_locks import Claim, LoadLocks
+from pycluster.client.patterns.cache.load_locks import WAKEUP_BYTES_MAX, Claim, LoadLocks
 from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, Result
 from pycluster.client.patterns.cache.single_flight import (
     InFlightLoad,
@@ -33,8 +33,7 @@ from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.tracker import Feature, TransactionState
 from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Steps
-from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED
-from pycluster.client.patterns.values.values import EncodedValue
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, replace_tags
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -71,8 +70,8 @@ class LoadAndStore(Lookup):
         if claim is not None:
             claim.tag_versions = tags
         load = self._load_and_encode if request.source is None else self._load_and_record
-        result, encode, fresh_ms = yield from load(request, claim, flight, tags)
-        if encode is None:
+        result, entry, fresh_ms = yield from load(request, claim, flight, tags)
+        if entry is None:
             if claim is not None:
                 message = encode_failure(result.error, request.failure_variant)
                 yield from self._release_load_lock(request, claim, message, flight)
@@ -80,17 +79,17 @@ class LoadAndStore(Lookup):
         if flight.is_private or flight.has_other_tables:
             if claim is not None:
                 yield from self._release_load_lock(request, claim, NO_RESULT_MESSAGE, flight)
-            return result, None if flight.is_private else LoadOutcome(encode.entry)
+            return result, None if flight.is_private else LoadOutcome(entry)
         if claim is not None and fresh_ms:
-            yield from self._store(request, claim, encode, fresh_ms + policy.stale_ms, flight)
+            yield from self._store(request, claim, entry, fresh_ms + policy.stale_ms, flight)
         elif claim is not None:  # cache neither this value nor the old one, but pass this one to the waiters
-            message = NO_RESULT_MESSAGE if encode.parts else encode.head
+            message = NO_RESULT_MESSAGE if len(entry.raw) > WAKEUP_BYTES_MAX else entry.raw
             yield from self._release_load_lock(request, claim, message, flight)
-        return result, LoadOutcome(encode.entry)
+        return result, LoadOutcome(entry)
 
     def _load_and_encode(
         self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad, tags: bytes
-    ) -> Steps[tuple[Result, EncodedValue | None, int]]:
+    ) -> Steps[tuple[Result, Entry | None, int]]:
         """Return the loader's result, its encoding unless it is an error that has none, and its freshness."""
         policy, started_us, flight.loaded_at = request.policy, clock.monotonic_us(), self.flights.tick()
         try:
@@ -106,7 +105,7 @@ class LoadAndStore(Lookup):
 
     def _load_and_record(
         self, request: CacheRequest, claim: Claim | None, flight: InFlightLoad, tags: bytes
-    ) -> Steps[tuple[Result, EncodedValue | None, int]]:
+    ) -> Steps[tuple[Result, Entry | None, int]]:
         """Like :meth:`_load_and_encode`, and add the automatic dependencies to the encoding.
 
         A result with unknown inputs may depend on the caller's session, so it is not shared either.
@@ -120,9 +119,9 @@ class LoadAndStore(Lookup):
             ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
             # The encoding belongs to the load, because it can evaluate a lazy query.
             with Recording(tracker, subscription, ttl_ms, name, self.new_runner()) as recording:
-                result, encode, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
-            if encode is None or flight.is_private:
-                return result, encode, fresh_ms
+                result, entry, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
+            if entry is None or flight.is_private:
+                return result, entry, fresh_ms
             # The statements of a driver that the loader has imported were not seen.
             recording.is_outdated |= request.source._install_hooks() != library_count
             try:
@@ -132,10 +131,10 @@ class LoadAndStore(Lookup):
             if found is not None:
                 tracker.is_confirmed = True
                 self._remember_listing(request, listing_in(found))
-                return result, self.values.with_tags(request.key, encode, tags + found), fresh_ms
+                return result, replace_tags(entry, tags + found), fresh_ms
             if recording.problem:
                 recording.warn(tracker, request.key)
-            return result, encode, fresh_ms
+            return result, entry, fresh_ms
         finally:
             flight.is_private = found is None
 
@@ -193,7 +192,7 @@ class LoadAndStore(Lookup):
 
     def encode(
         self, request: CacheRequest, value: Any, started_us: int, tags: bytes, flags: int = 0
-    ) -> tuple[EncodedValue, int]:
+    ) -> tuple[Entry, int]:
         """Encode a loaded value. Return it with its freshness period, which is 0 if it should not be
         cached.
         """
@@ -206,8 +205,7 @@ class LoadAndStore(Lookup):
             except SerializationError as exc:  # the serializer may still support the value natively
                 shape_error = exc
         try:
-            encode = self.values.encode(
-                request.key,
+            entry = self.values.encode(
                 plain,
                 fresh_until_ms=self._now_ms() + fresh_ms,
                 cost_us=clock.monotonic_us() - started_us,
@@ -219,15 +217,14 @@ class LoadAndStore(Lookup):
             hint = "" if isinstance(exc, UnpicklableError) else hint
             kind = UnpicklableError if isinstance(exc, UnpicklableError) else SerializationError
             raise shape_error or kind(value, exc.reason + hint) from None
-        return encode, fresh_ms
+        return entry, fresh_ms
 
     def _store(
-        self, request: CacheRequest, claim: Claim, encode: EncodedValue, ttl_ms: int, flight: InFlightLoad
+        self, request: CacheRequest, claim: Claim, entry: Entry, ttl_ms: int, flight: InFlightLoad
     ) -> Steps[None]:
         """Store the value, unless the key was deleted or overwritten during the load."""
         try:
-            yield from self.values.store_parts(encode, ttl_ms)
-            steps = self.load_locks.replace_claim(claim, encode.head, ttl_ms, request.tags.read_commands)
+            steps = self.load_locks.replace_claim(claim, entry.raw, ttl_ms, request.tags.read_commands)
             yield from self._end_claim(request, claim, steps, flight)
         except ClusterError as exc:
             self.handle_cluster_error(exc, request.key)

@@ -51,6 +51,8 @@ LOCK_TTL_MS: Final = 60_000
 
 WAKEUP_TTL_MS: Final = 2_000
 """TTL of the wakeup message that signals the end of a load. Waiters poll again before it expires."""
+WAKEUP_BYTES_MAX: Final = 2**20
+"""The largest uncached value that a wakeup message passes to the waiters."""
 POLL_INTERVAL_MS: Final = 50
 
 RENEWABLE_PREFIX: Final = b"r"

@@ -36,12 +36,10 @@ from pycluster.client.patterns.near.state import Decode
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.steps import (
-    UNPIPELINED_COMMANDS_MAX,
     Send,
     SendAll,
     Steps,
     idempotent_request,
-    read_request,
 )
 from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
@@ -369,7 +367,7 @@ class Lookup:
             if first is not None:
                 raw, versions = first.raw, first.versions
             elif tags.read_commands or tags.listing:
-                raw, *versions = yield SendAll([read.command(), *tags.read_commands], any_order=True)
+                raw, *versions = yield SendAll([read.command(), *tags.read_commands])
             else:
                 raw, versions = (yield Send(read.command())), ()
             if isinstance(raw, Exception):
@@ -396,7 +394,7 @@ class Lookup:
                 request = self._with_listing(request, listing)
                 if not (tags := request.tags).checks:
                     return ReadResult(raw)
-                versions = yield SendAll(tags.read_commands, any_order=True)
+                versions = yield SendAll(tags.read_commands)
                 tag_versions = tags.encode_versions(versions)
         if tag_versions is None and (stale := tags.stale_leases(versions)):
             for check, lease in stale:
@@ -411,12 +409,7 @@ class Lookup:
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
         """Read several keys that have the same tags and no dependencies in one round trip."""
         tags = request[0].tags.read_commands
-        reads: Sequence[Request[Any]]
-        if len(tags) + len(request) > UNPIPELINED_COMMANDS_MAX:
-            reads = KeyReads(request[0].tags.keys + [one.key for one in request])
-        else:
-            reads = [*tags, *(read_request("GET", one.key) for one in request)]
-        replies = yield SendAll(reads, any_order=True)
+        replies = yield SendAll(KeyReads(request[0].tags.keys + [one.key for one in request]))
         tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
         seen: list[ReadResult | None] = []
         for one, raw in zip(request, replies[len(tags) :], strict=True):

@@ -53,7 +53,6 @@ from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import (
-    UNPIPELINED_COMMANDS_MAX,
     CallLoader,
     RunInBackground,
     Steps,
@@ -147,7 +146,6 @@ class ReadThrough(LoadAndStore):
         if (
             process_loads
             or self._breaker.is_open
-            or len((request.checked or request).tags.read_commands) >= UNPIPELINED_COMMANDS_MAX
             or len(self.shared_reads.uncounted) >= shared_reads.UNSHARED_READS_MAX
         ):
             return None

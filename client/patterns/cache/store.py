@@ -50,14 +50,9 @@ class Store:
         tag_versions = yield from Tags.of(self.prefix, tags).ensure_versions(ttl_ms)
         full_key = self.prefix + key
         until_ms = clock.unix_ms() + ttl_ms
-        for never_split in (False, True):  # a value with parts cannot replace an unwritten value
-            encoded = self.values.encode(
-                full_key, value, fresh_until_ms=until_ms, tags=tag_versions, never_split=never_split
-            )
-            yield from self.values.store_parts(encoded, ttl_ms)
-            self.flights.forget(full_key)
-            if (yield from unwritten.replace(full_key, encoded.head, ttl_ms)) is not None:
-                break
+        entry = self.values.encode(value, fresh_until_ms=until_ms, tags=tag_versions)
+        self.flights.forget(full_key)
+        yield from unwritten.replace(full_key, entry.raw, ttl_ms)
         self.flights.forget(full_key)
 
     def delete(self, keys: Sequence[str]) -> Steps[int]:

@@ -42,7 +42,6 @@ class Tags:
         listing: With automatic dependencies, the stored form of the checks' tags. Without checks, no value
             is valid.
         read_commands: The commands that read the tag versions. Pass their replies to :meth:`encode_versions`.
-        read_args: The args of those commands.
     """
 
     prefix: str
@@ -51,7 +50,6 @@ class Tags:
     checks: tuple[PartitionCheck, ...] = ()
     listing: bytes = b""
     read_commands: list[PackedRead] = attrs.field(init=False, eq=False, repr=False)
-    read_args: list[tuple[Any, ...]] = attrs.field(init=False, eq=False, repr=False)
     _line_ends: list[bytes] = attrs.field(init=False, eq=False, repr=False)
 
     def __attrs_post_init__(self) -> None:
@@ -61,7 +59,6 @@ class Tags:
             self._line_ends.append(name.encode("utf-8", "surrogateescape") + b"\n")
         for check in self.checks:
             self.read_commands.append(check.command)
-        self.read_args = [command.args for command in self.read_commands]
 
     @classmethod
     def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"") -> Tags:
@@ -155,7 +152,12 @@ class Tags:
 
 def tags_of(prefix: str, entry: Entry) -> Tags:
     """Return the tags of a stored value."""
-    lines = entry.tags.decode("utf-8", "surrogateescape").split("\n")[:-1]
+    return tags_in(prefix, entry.tags)
+
+
+def tags_in(prefix: str, encoded: bytes) -> Tags:
+    """Return the tags of an encoded tag list."""
+    lines = encoded.decode("utf-8", "surrogateescape").split("\n")[:-1]
     variant = f"{lines.pop(0)}\n".encode() if lines and len(lines[0]) == VERSION_LENGTH else b""
     return Tags(prefix, tuple(line[VERSION_LENGTH:] for line in lines), variant)
 

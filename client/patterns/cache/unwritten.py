@@ -32,6 +32,7 @@ from pycluster.client.patterns.values.envelope import (
     PROTECTED_PREFIX,
     Entry,
 )
+from pycluster.client.patterns.values.parts import free_parts, read_reference
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
@@ -67,8 +68,8 @@ _PUT_SCRIPT: Final = Script(
     _READ_HEADER_LUA
     + f"""
 if order >= 0 then return end
-local replaced = redis.call('GETRANGE', KEYS[1], 0, {len(LOCK_OWNER_PREFIX) - 1}) == '{LOCK_OWNER_PREFIX}'
-    and redis.call('GET', KEYS[1])
+local is_lock = redis.call('GETRANGE', KEYS[1], 0, {len(LOCK_OWNER_PREFIX) - 1}) == '{LOCK_OWNER_PREFIX}'
+local replaced = (is_lock or has({FLAG_MULTIPART})) and redis.call('GET', KEYS[1])
 redis.call('SET', KEYS[2], ARGV[3])
 redis.call('SET', KEYS[1], ARGV[2])
 return replaced or nil
@@ -115,17 +116,19 @@ _WITHDRAW_SCRIPT: Final = Script(
     repeatable=True,
 )
 # ARGV[1] is a load lock or a value, and ARGV[2] is its TTL. A value takes the place of an unwritten value,
-# with its ID and flags. A load lock cannot do that, nor can a value with parts, which could be evicted.
+# with its ID and flags. A load lock cannot do that.
 REPLACE_SCRIPT: Final = Script(
     f"""
 local start, new = redis.pcall('GETRANGE', KEYS[1], 0, {_START_BYTES - 1}), ARGV[1]
 if type(start) ~= 'string' then start = '' end
 local function has(envelope, flag) return envelope:byte(3) % (2 * flag) >= flag end
-if #start < {HEADER_BYTES} or start:byte(1) ~= {MAGIC} or not has(start, {FLAG_UNWRITTEN}) then
+local is_envelope = #start >= {HEADER_BYTES} and start:byte(1) == {MAGIC}
+if is_envelope and has(start, {FLAG_MULTIPART}) then start = redis.call('GET', KEYS[1]) end
+if not is_envelope or not has(start, {FLAG_UNWRITTEN}) then
     redis.call('SET', KEYS[1], new, 'PX', ARGV[2])
     return start
 end
-if new:sub(4, 4) == 'l' or has(new, {FLAG_MULTIPART}) then return false end
+if new:sub(4, 4) == 'l' then return false end
 local function id_offset(envelope)
     return {HEADER_BYTES} + envelope:byte({HEADER_BYTES - 1}) * 256 + envelope:byte({HEADER_BYTES})
 end
@@ -155,7 +158,9 @@ return 1
 def put(key: str, envelope: bytes, entry_id: EntryId, journal_key: str) -> Steps[None]:
     """Store an unwritten value, unless the key holds the value of a later change."""
     journal_name = PROTECTED_PREFIX + _ENTRY_ID_STRUCT.pack(*entry_id) + encode(journal_key)
-    yield from preserve_lock(key, (yield Send(_request(_PUT_SCRIPT, key, entry_id, envelope, journal_name))))
+    replaced = yield Send(_request(_PUT_SCRIPT, key, entry_id, envelope, journal_name))
+    yield from preserve_lock(key, replaced)
+    yield from free_parts([key], [replaced])
 
 
 def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
@@ -163,7 +168,7 @@ def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
 
     Returns:
         The first bytes of the replaced string, or empty bytes. None if nothing was stored, because the key
-        holds an unwritten value and ``envelope`` is a load lock or has parts.
+        holds an unwritten value and ``envelope`` is a load lock.
     """
     start: bytes | None
     request = REPLACE_SCRIPT.request([key], envelope, ttl_ms)
@@ -180,6 +185,7 @@ def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
             start = b""
             yield Send(request)
     yield from preserve_lock(key, start)
+    yield from free_parts([key], [start])
     return start
 
 
@@ -218,7 +224,7 @@ def settle(written: Mapping[str, EntryId], *, is_retired: bool) -> Steps[set[str
     """
     args = clock.unix_ms(), 0 if is_retired else _JOURNAL_NAME_TTL_MS
     requests = [_request(_SETTLE_SCRIPT, key, entry_id, *args) for key, entry_id in written.items()]
-    replies = _check((yield SendAll(requests, any_order=True)) if requests else [])
+    replies = _check((yield SendAll(requests)) if requests else [])
     return {key for key, is_cached in zip(written, replies, strict=True) if not is_cached}
 
 
@@ -251,16 +257,18 @@ def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
     # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
     requests: list[Request[Any]] = []
     for key in keys:
+        requests.append(read_reference(key))
         requests += read_request("EXISTS", key), write_request("PEXPIRE", key, 0, "XX", repeatable=True)
     replies = yield SendAll(requests, cleanup)
     deleted, remaining = 0, []
-    for key, exists, is_deleted in zip(keys, replies[::2], replies[1::2], strict=True):
+    for key, exists, is_deleted in zip(keys, replies[1::3], replies[2::3], strict=True):
         if is_deleted == 1:
             deleted += 1
         elif isinstance(is_deleted, Exception) and not _is_refused(is_deleted):
             raise is_deleted
         elif exists != 0:
             remaining.append(key)
+    yield from free_parts(keys, replies[::3])
     if not remaining:
         return deleted
     requests = [_DELETE_SCRIPT.request([key]).replace(use_token=None) for key in remaining]

@@ -159,7 +159,7 @@ class HitVerifier:
         if result.error is not None:
             return _ABSENT
         encoded, _ = self._cache.encode(hit.request, result.value, clock.monotonic_us(), b"")
-        return self._stored_content(encoded.entry, hit.request)
+        return self._stored_content(encoded, hit.request)
 
     def _stored_content(self, entry: Entry, request: CacheRequest) -> Any:
         return _ABSENT if entry.flags & FLAG_ERROR else self._cache.decode_value(entry, request)

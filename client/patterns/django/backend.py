@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
@@ -19,8 +19,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.cache.switch import is_switched_off
-from pycluster.client.patterns.cache.verification import validate_share
-from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
+from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
     KEY_MARKER,
@@ -29,47 +28,16 @@ from pycluster.client.patterns.django.key_pattern import (
     infer_hashed_key_pattern,
     infer_key_pattern,
 )
-from pycluster.client.patterns.django.near import near_cache_for
-from pycluster.client.patterns.django.plain_values import PlainValues
+from pycluster.client.patterns.django.options import parse_options, split_location
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
-from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
+from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.serializers import (
-    MSGPACK,
-    PICKLE,
-    Codec,
-    JsonSerializer,
-    Serializer,
-    resolve_serializer,
-)
-from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
-from pycluster.client.routing.circuit_breaker import is_outage
-from pycluster.client.url import URL_SEPARATOR
+from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
 
 R = TypeVar("R")
 
-
-class _DjangoJsonSerializer(JsonSerializer):
-    _advice = """cache JSON types only, or add "serializer": "pickle" to the cache's OPTIONS"""
-
-
-SERIALIZERS: Final[Mapping[str, Serializer]] = {
-    # Templates and REST frameworks produce subclasses of str and dict.
-    "json": _DjangoJsonSerializer(exact=False),
-    "msgpack": MSGPACK,
-    "pickle": PICKLE,
-}
-_OPTION_ALIASES: Final = {
-    "PASSWORD": "password",
-    "SOCKET_TIMEOUT": "timeout_s",
-    "SOCKET_CONNECT_TIMEOUT": "connect_timeout_s",
-    "IGNORE_EXCEPTIONS": "ignore_exceptions",
-}
-"""Maps django-redis option names to this backend's option names."""
 _MAKE_KEY: Final = BaseCache.make_key
 _MAKE_AND_VALIDATE_KEY: Final = BaseCache.make_and_validate_key
-_IGNORED_OPTIONS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
-"""Options for other backends. They are ignored, because the server applies its own eviction policy."""
 
 
 class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
@@ -81,64 +49,54 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
-        urls = _split_location(location)
-        settings = {
-            _OPTION_ALIASES.get(name, name): value for name, value in params.get("OPTIONS", {}).items()
-        }
-        self.enabled = bool(settings.pop("enabled", True)) and not is_switched_off()
-        serializer = resolve_serializer(settings.pop("serializer", "json"), SERIALIZERS)
-        for option in _IGNORED_OPTIONS:
-            settings.pop(option, None)
-        compress_above = settings.pop("compress_above", COMPRESS_ABOVE_DEFAULT_BYTES)
-        verify_hits = validate_share(settings.pop("verify_hits", 0.0))
-        ignore_exceptions = settings.pop("ignore_exceptions", None)
+        options = parse_options(location, self.key_prefix, params.get("OPTIONS", {}))
+        self.enabled = options.enabled and not is_switched_off()
         self._ignore_exceptions = (
             getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
-            if ignore_exceptions is None
-            else ignore_exceptions
+            if options.ignore_exceptions is None
+            else options.ignore_exceptions
         )
-        near_option = settings.pop("near_cache", None)
-        self._config = ClientConfig(urls, settings)
-        tag_prefix = f"{self.key_prefix}:"  # tags apply to all versions of the keys
-        self.near_cache = (
-            None if near_option in (None, False) else near_cache_for(self._client, tag_prefix, near_option)
-        )
-        self._values = PlainValues(ValueCodec(Codec(serializer), compress_above), tag_prefix, self.near_cache)
+        self._config, self._values, self.near_cache = options.config, options.values, options.values.near
         self._cache_options: dict[str, Any] = {
-            "serializer": serializer,
-            "compress_above": compress_above,
+            "serializer": options.values.values.codec.serializer,
+            "compress_above": options.values.values.compress_above,
             "outage": "allow" if self._ignore_exceptions else "raise",
-            "verify_hits": verify_hits,
+            "verify_hits": options.verify_hits,
         }
 
     def run(self, steps: Steps[R]) -> R:
         """Run the steps of a pattern that is built on this cache, such as ``Database``."""
         return CLIENTS.blocking_driver(self._config).run(steps)
 
-    def _run(self, key: str, steps: Steps[R], fallback: R) -> R:
+    def _run(self, key: str, steps: Steps[R], fallback: R, *, fail_fast: bool = False) -> R:
         """Run ``steps``. Return ``fallback`` if the cache is disabled, or if the cluster is unavailable and
-        ``ignore_exceptions`` is set.
+        ``ignore_exceptions`` is set. Single commands then fail fast, and with ``fail_fast`` so do batches.
         """
         if not self.enabled:
             return fallback
-        driver = CLIENTS.blocking_driver(self._config)
-        return driver.run(self._with_fallback(driver.client, key, steps, fallback))
+        driver = self._driver or self._find_driver()
+        if not self._ignore_exceptions:
+            return driver.run(steps)
+        breaker = driver.client.breaker
+        return driver.run(
+            _with_fallback(breaker, key, steps, fallback), None, breaker.budget if fail_fast else None
+        )
 
-    async def _arun(self, key: str, steps: Steps[R], fallback: R) -> R:
+    async def _arun(self, key: str, steps: Steps[R], fallback: R, *, fail_fast: bool = False) -> R:
         if not self.enabled:
             return fallback
         driver = CLIENTS.async_driver(self._config)
-        return await driver.run(self._with_fallback(driver.client, key, steps, fallback))
+        if not self._ignore_exceptions:
+            return await driver.run(steps)
+        breaker = driver.client.breaker
+        return await driver.run(
+            _with_fallback(breaker, key, steps, fallback), None, breaker.budget if fail_fast else None
+        )
 
     def _find_driver(self) -> BlockingDriver:
         """Look up the blocking driver, and keep it in ``_driver`` for the hot paths."""
         self._driver = CLIENTS.blocking_driver(self._config)
         return self._driver
-
-    def _with_fallback(self, client: AnyCluster, key: str, steps: Steps[R], fallback: R) -> Steps[R]:
-        if not self._ignore_exceptions:
-            return steps
-        return OutagePolicy.from_mode(client, "allow").run_with_fallback(key, steps, lambda _: fallback)
 
     @contextmanager
     def _suppress_outages(self) -> Iterator[None]:
@@ -185,6 +143,10 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def close(self, **_: Any) -> None:
         """Close the connections of closed event loops. Django calls this after each request."""
+        CLIENTS.close_stale_clients()
+
+    async def aclose(self, **_: Any) -> None:
+        """Async version of :meth:`close`."""
         CLIENTS.close_stale_clients()
 
     @property
@@ -283,10 +245,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return deletion.finish()
 
 
-def _split_location(location: object) -> list[str]:
-    if isinstance(location, str) or not isinstance(location, Iterable):  # other backends accept a Path
-        return URL_SEPARATOR.split(str(location))
-    return list(location)
+def _with_fallback(breaker: CircuitBreaker, key: str, steps: Steps[R], fallback: R) -> Steps[R]:
+    return OutagePolicy(breaker, "allow").run_with_fallback(key, steps, lambda _: fallback)
 
 
 def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:
@@ -294,7 +254,7 @@ def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:
     caches = (
         BaseCache(params)
         for params in site.CACHES.values()
-        if not set(urls).isdisjoint(_split_location(params.get("LOCATION", ())))
+        if not set(urls).isdisjoint(split_location(params.get("LOCATION", ())))
     )
     return [infer_key_pattern(cache.make_key, cache.version) for cache in caches]
 

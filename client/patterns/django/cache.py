@@ -14,11 +14,8 @@ from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
-from pycluster.client.patterns.django.near import drop_copies
-from pycluster.client.patterns.django.plain_values import overwrite_args
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
-from pycluster.client.patterns.locks.shared_names import LOCK_TOKEN_PREFIX
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
@@ -39,14 +36,16 @@ class ClusterCache(CachingBackend):
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
-        return self._run(name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True)
+        return self._run(
+            name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True, fail_fast=True
+        )
 
     async def aadd(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(
-            name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True
+            name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True, fail_fast=True
         )
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
@@ -108,23 +107,8 @@ class ClusterCache(CachingBackend):
         :meth:`invalidate` for ``tags``.
         """
         name = self.make_and_validate_key(key, version=version)
-        values, ttl_ms = self._values, self._ttl_ms(timeout)
-        if nx or xx or tags or ttl_ms == 0 or not self.enabled:
-            steps = values.set(name, value, ttl_ms, condition=_nx_xx_flag(nx, xx), tags=tags)
-            return self._run(name, steps, False)
-        raw = values.encode(value)
-        args, driver = overwrite_args(name, raw, ttl_ms), self._driver or self._find_driver()
-        try:
-            replaced = MISSING if args is None else driver.send(args, self._ignore_exceptions, False)
-        except WrongTypeError as exc:
-            replaced = exc
-        finally:
-            drop_copies((name,))
-        if replaced is None or (type(replaced) is bytes and not replaced.startswith(LOCK_TOKEN_PREFIX)):
-            return True
-        return replaced is not False and self._run(
-            name, values.finish_set(name, raw, ttl_ms, replaced), False
-        )
+        steps = self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags)
+        return self._run(name, steps, False, fail_fast=True)
 
     async def aset(
         self,
@@ -139,23 +123,8 @@ class ClusterCache(CachingBackend):
     ) -> bool:
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
-        values, ttl_ms = self._values, self._ttl_ms(timeout)
-        if nx or xx or tags or ttl_ms == 0 or not self.enabled:
-            steps = values.set(name, value, ttl_ms, condition=_nx_xx_flag(nx, xx), tags=tags)
-            return await self._arun(name, steps, False)
-        raw = values.encode(value)
-        args, driver = overwrite_args(name, raw, ttl_ms), CLIENTS.async_driver(self._config)
-        try:
-            replaced = MISSING if args is None else await driver.send(args, self._ignore_exceptions, False)
-        except WrongTypeError as exc:
-            replaced = exc
-        finally:
-            drop_copies((name,))
-        if replaced is None or (type(replaced) is bytes and not replaced.startswith(LOCK_TOKEN_PREFIX)):
-            return True
-        return replaced is not False and await self._arun(
-            name, values.finish_set(name, raw, ttl_ms, replaced), False
-        )
+        steps = self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags)
+        return await self._arun(name, steps, False, fail_fast=True)
 
     def get_or_set(
         self,
@@ -191,10 +160,12 @@ class ClusterCache(CachingBackend):
         tags: Iterable[str] = (),
     ) -> Any:
         """Async version of :meth:`get_or_set`."""
-        if not tags:
-            return await super().aget_or_set(key, default, timeout, version)
         if (value := await self.aget(key, MISSING, version)) is not MISSING:
             return value
+        if not tags:  # since Django 6.1, the inherited method would run `get_or_set` in the ORM's thread
+            value = default() if callable(default) else default
+            await self.aadd(key, value, timeout, version)
+            return await self.aget(key, value, version)
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
         versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"")
         value = default() if callable(default) else default
@@ -276,11 +247,11 @@ class ClusterCache(CachingBackend):
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         names = self._make_full_keys(keys, version)
-        self._run(next(iter(names), ""), self._values.delete(names), 0)
+        self._run(next(iter(names), ""), self._values.delete(names), None)
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         names = self._make_full_keys(keys, version)
-        await self._arun(next(iter(names), ""), self._values.delete(names), 0)
+        await self._arun(next(iter(names), ""), self._values.delete(names), None)
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""

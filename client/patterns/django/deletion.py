@@ -9,10 +9,9 @@ from typing import Any, Final
 from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
-from pycluster.client.patterns.django.near import changing
 from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request, write_request
+from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
@@ -65,18 +64,9 @@ class KeyDeletion:
 
     def delete_batch(self) -> Steps[None]:
         """Delete the selected keys among those added since the previous batch."""
-        keys = yield from self._take_batch()
-        yield from changing(
-            [encode(key).decode("utf-8", "surrogateescape") for key in keys], self._unlink(keys)
-        )
-
-    def _unlink(self, keys: list[Any]) -> Steps[None]:
-        # A command with several keys would fail while their slot is migrated key by key.
-        requests = [write_request("UNLINK", key) for key in keys]
-        replies = (yield SendAll(requests, any_order=True)) if keys else []
-        for reply in replies:
-            if isinstance(reply, Exception):
-                raise reply
+        batch = yield from self._take_batch()
+        keys = [encode(key).decode("utf-8", "surrogateescape") for key in batch]
+        replies = yield from self._values.delete(keys)
         # The parts of large values do not count.
         self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
 

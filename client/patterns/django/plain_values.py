@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import ResponseError, WrongTypeError, error_from_reply
-from pycluster.client.patterns.cache.tags import Tags, tags_of
+from pycluster.client.errors import NoPermissionError, ResponseError, WrongTypeError, error_from_reply
+from pycluster.client.patterns.cache.tags import Tags, tags_in, tags_of
 from pycluster.client.patterns.django.near import SharedNearCache, changing
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
-from pycluster.client.patterns.locks.shared_names import finish_overwrite, overwrite, overwrite_all
+from pycluster.client.patterns.locks.shared_names import preserve_probed_lock, probe_lock
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import (
+    ENVELOPE_BYTES_MAX,
+    FLAG_COMPRESSED,
     FLAG_ERROR,
     FOREVER_MS,
     HEADER_BYTES,
@@ -33,7 +36,7 @@ from pycluster.client.patterns.values.envelope import (
     plain_header,
     stored_tags,
 )
-from pycluster.client.patterns.values.parts import PART_BYTES, part_keys
+from pycluster.client.patterns.values.parts import free_parts, part_keys, read_reference
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.request import KeyReads, Request
 
@@ -42,21 +45,28 @@ log = logging.getLogger(__name__)
 _INCREMENT_SCRIPT: Final = Script(
     """
 if redis.call('EXISTS', KEYS[1]) == 0 then return false end
-return redis.pcall('INCRBY', KEYS[1], ARGV[1])
+local total = redis.pcall('INCRBY', KEYS[1], ARGV[1])
+if type(total) == 'number' and math.abs(total) >= 2^53 then return redis.call('GET', KEYS[1]) end
+return total
 """
 )
+"""Returns a large total as a string, because Lua's numbers are doubles."""
 _PERSISTENT_TAG_TTL_MS: Final = 50 * 365 * 86_400_000
 """The TTL of the tags of a value that never expires."""
 _PLAIN_HEADERS: Final = frozenset(plain_header(code) for code in range(256) if code != ord("l"))
 """The code ``l`` marks a load lock."""
+_COMPRESSED_HEADERS: Final = frozenset(
+    pack_envelope(b"", code=code, flags=FLAG_COMPRESSED, fresh_until_ms=FOREVER_MS) for code in range(256)
+)
 _INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
-_TAGS_END_MAX: Final = HEADER_BYTES + 2**16
-"""No tag list extends beyond this offset of its envelope."""
+_DELETED_START_BYTES: Final = 900
+"""How much ``delete`` reads of a value, to report whether its tags were valid."""
+_UNREADABLE_KEYS_MAX: Final = 64
 _START_BYTES: Final = 33
 """Longer than an integer, the header of an envelope, and a lock's token."""
 
 
-@attrs.frozen(eq=False)
+@attrs.define(eq=False)
 class PlainValues:
     """The steps that implement the Django cache operations.
 
@@ -71,6 +81,9 @@ class PlainValues:
     tag_prefix: str = ""
     near: SharedNearCache | None = None
     _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
+    _unreadable: deque[str] = attrs.field(factory=lambda: deque(maxlen=_UNREADABLE_KEYS_MAX), init=False)
+    """The latest keys whose values failed to decode. ``add`` replaces them even if their header is valid."""
+    _may_probe_locks: bool = attrs.field(default=True, init=False)
 
     def decode_plain(self, raw: object) -> Any:
         """Decode a reply to GET that needs no steps. Otherwise return ``MISSING``: see :meth:`resolve`."""
@@ -94,6 +107,7 @@ class PlainValues:
             return (yield from self._decode_value(key, raw, default))
         except (UnreadableValueError, WrongTypeError) as exc:
             log.warning("treating %s as a cache miss: %s", key, exc)
+            self._unreadable.append(key)
             return default
 
     def get_many(self, keys: Mapping[str, Any]) -> Steps[dict[Any, Any]]:
@@ -118,7 +132,7 @@ class PlainValues:
             return b"%d" % value
         code, payload = self.values.codec.dumps(value)
         limit = self.values.compress_above
-        if not tags and (limit is None or len(payload) <= limit):
+        if not tags and len(payload) <= (ENVELOPE_BYTES_MAX - HEADER_BYTES if limit is None else limit):
             return plain_header(code) + payload
         return pack_envelope(payload, code=code, fresh_until_ms=FOREVER_MS, tags=tags, compress_above=limit)
 
@@ -169,11 +183,6 @@ class PlainValues:
             tags: The value's tags.
             versions: Instead of ``tags``, their versions from before the value was computed.
         """
-        return changing([key], self._set(key, value, ttl_ms, condition, tags, versions))
-
-    def _set(
-        self, key: str, value: Any, ttl_ms: int | None, condition: str, tags: Iterable[str], versions: bytes
-    ) -> Steps[bool]:
         if condition == "NX":
             check_plain_read(key)
         if condition == "XX" and not (yield from self.exists(key)):
@@ -181,22 +190,58 @@ class PlainValues:
         if ttl_ms == 0:
             if condition == "NX":
                 return not (yield from self.exists(key))
-            deleted = yield Send(write_request("UNLINK", key, repeatable=True))
-            return bool(deleted) or not condition
+            return any((yield from self.delete([key]))) or not condition
         if tags:
             versions = yield from self.tag_versions(tags, ttl_ms)
-        set_request = yield from self._prepare_set(
-            key, self.encode(value, versions), ttl_ms, (condition,) if condition else ()
-        )
-        if condition != "NX":
-            return (yield from overwrite(set_request))
-        return bool((yield Send(set_request))) or (yield from self._replace_unreadable(key, set_request))
+        raw = self.encode(value, versions)
+        if condition == "NX":
+            return (yield from changing([key], self._add(key, raw, ttl_ms)))
+        return (yield from changing([key], self._overwrite({key: raw}, ttl_ms, condition)))
 
-    def finish_set(self, key: str, raw: bytes, ttl_ms: int | None, replaced: Any) -> Steps[bool]:
-        """Complete a write, given the reply to its :func:`overwrite_args`, or ``MISSING`` without one."""
-        request = yield from self._prepare_set(key, raw, ttl_ms, ())
-        steps = overwrite(request) if replaced is MISSING else finish_overwrite(request, replaced)
-        return (yield from changing([key], steps))
+    def _overwrite(self, values: Mapping[str, bytes], ttl_ms: int | None, condition: str = "") -> Steps[bool]:
+        """Store encoded values, and return whether all were set. Locks with the same names remain held."""
+        options, count = _set_options(ttl_ms, condition), len(values)
+        requests = list(map(read_reference, values))
+        for key, raw in values.items():
+            requests.append(write_request("SET", key, raw, *options, repeatable=not condition))
+        if self._may_probe_locks:
+            requests += map(probe_lock, values)
+        replies = yield SendAll(requests)
+        references, stored, probes = replies[:count], replies[count : 2 * count], replies[2 * count :]
+        if any(probes):
+            yield from self._preserve_locks(zip(values, stored, probes, strict=True))
+        _raise_errors(stored)
+        yield from free_parts(values, references)
+        return all(stored)
+
+    def _preserve_locks(self, writes: Iterable[tuple[str, Any, Any]]) -> Steps[None]:
+        """Preserve the overwritten locks, given each key with the replies to its SET and its probe."""
+        for key, stored, probe in writes:
+            if not probe or not stored or isinstance(stored, Exception) or isinstance(probe, WrongTypeError):
+                continue
+            try:
+                yield from preserve_probed_lock(key)
+            except NoPermissionError as exc:
+                log.info("no longer checking for locks, because this user cannot access them: %s", exc)
+                self._may_probe_locks = False
+                return
+
+    def _add(self, key: str, raw: bytes, ttl_ms: int | None) -> Steps[bool]:
+        request = write_request("SET", key, raw, *_set_options(ttl_ms, "NX"))
+        start, stored = yield SendAll([_read_start(key), request])
+        if isinstance(stored, Exception):
+            raise stored
+        if stored or (self._is_plain(start) and key not in self._unreadable):
+            return bool(stored)
+        return (yield from self._replace_unreadable(key, request))
+
+    def _is_plain(self, start: object) -> bool:
+        """Return whether a reply starts a value that has no tags, no parts and a known serializer."""
+        if type(start) is not bytes:
+            return False
+        if (header := start[:HEADER_BYTES]) in _PLAIN_HEADERS or header in _COMPRESSED_HEADERS:
+            return self.values.codec.can_load(start[3])
+        return is_integer(start)
 
     def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[bool]:
         """Delete a value that :meth:`get` treats as missing, and retry the ``SET NX`` command."""
@@ -224,11 +269,15 @@ class PlainValues:
             return False
         if value is MISSING:
             return False
-        entry = parse_envelope(raw) if raw[0] == MAGIC else None
-        versions = entry.tags if isinstance(entry, Entry) else b""
-        if isinstance(entry, Entry):
-            yield from tags_of(self.tag_prefix, entry).ensure_versions(_tag_ttl_ms(ttl_ms))
-        yield from self.set(new_key, value, ttl_ms, versions=versions)
+        if not self._is_plain(raw):
+            if (entry := _tagged_entry(raw)) is not None:
+                yield from tags_of(self.tag_prefix, entry).ensure_versions(_tag_ttl_ms(ttl_ms))
+            raw = self.encode(value, stored_tags(raw))
+        yield from (
+            self.delete([new_key])
+            if ttl_ms == 0
+            else changing([new_key], self._overwrite({new_key: raw}, ttl_ms))
+        )
         yield from self.delete([key])
         return True
 
@@ -236,35 +285,18 @@ class PlainValues:
         """Set several keys in one batch."""
         if ttl_ms == 0:
             yield from self.delete(values)
-            return
-        requests = []
-        for key, value in values.items():
-            requests.append((yield from self._prepare_set(key, self.encode(value), ttl_ms, ())))
-        yield from changing(values, overwrite_all(requests))
-
-    def _prepare_set(
-        self, key: str, raw: bytes, ttl_ms: int | None, options: tuple[str, ...]
-    ) -> Steps[Request[Any]]:
-        """Store the value's parts, if any, and return the command that sets its key."""
-        expiry = () if ttl_ms is None else ("PX", ttl_ms)
-        if len(raw) > PART_BYTES:
-            encoded = self.values.split(key, raw, never_split=ttl_ms is None)
-            yield from self.values.store_parts(encoded, ttl_ms)
-            raw = encoded.head
-        return write_request("SET", key, raw, *expiry, *options, repeatable=not options)
+        elif values:
+            encoded = {key: self.encode(value) for key, value in values.items()}
+            yield from changing(values, self._overwrite(encoded, ttl_ms))
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
         """Set a key's TTL and return whether the key exists."""
-
-        def command(name: str) -> Request[Any]:
-            return (
-                write_request("PERSIST", name) if ttl_ms is None else write_request("PEXPIRE", name, ttl_ms)
-            )
-
-        # PERSIST also returns 0 for an existing key without an expiry, so check EXISTS separately.
-        requests = [read_request("EXISTS", key), _read_header(key), command(key)]
-        existed, start, _ = yield from changing([key], _execute_all(requests))
-        if ttl_ms != 0 and _may_be_invalid(start):
+        if ttl_ms == 0:
+            return (yield from self.delete_one(key))
+        start, changed = yield from changing(
+            [key], _execute_all([_read_start(key), _set_expiry(key, ttl_ms)])
+        )
+        if _may_be_invalid(start):
             if (tagged := (yield from self._read_valid_entry(key))) is None:
                 return False
             yield from tags_of(self.tag_prefix, tagged).ensure_versions(_tag_ttl_ms(ttl_ms))
@@ -272,33 +304,26 @@ class PlainValues:
             raw = yield Send(read_request("GET", key))
             entry = None if raw is None else parse_envelope(raw)
             if isinstance(entry, Entry):
-                yield from _execute_all([command(part) for part in part_keys(key, entry)])
-        return bool(existed)
+                yield from _execute_all([_set_expiry(part, ttl_ms) for part in part_keys(key, entry)])
+        return bool(start if ttl_ms is None else changed)  # PERSIST returns 0 for a key without an expiry
 
     def ttl_ms(self, key: str) -> Steps[int | None]:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
         check_plain_read(key)
-        ttl_ms = yield from self._query_if_valid(key, "PTTL")
+        ttl_ms, start = yield SendAll([read_request("PTTL", key), _read_start(key)])
+        _raise_errors(one for one in (ttl_ms, start) if not isinstance(one, WrongTypeError))
+        if type(start) is bytes and _may_be_invalid(start) and not (yield from self._read_valid_entry(key)):
+            return 0
         return None if ttl_ms == -1 else max(0, ttl_ms)
 
     def exists(self, key: str) -> Steps[bool]:
         """Return whether the key exists, unless its value has been invalidated."""
         check_plain_read(key)
-        return bool((yield from self._query_if_valid(key, "EXISTS")))
-
-    def _query_if_valid(self, key: str, command: str) -> Steps[int]:
-        """Return the reply to a command about a key, or 0 if its value has been invalidated."""
-        reply, start = yield SendAll([read_request(command, key), _read_header(key)])
-        for one in (reply, start):
-            if isinstance(one, Exception) and not isinstance(one, WrongTypeError):
-                raise one
-        if (
-            isinstance(start, bytes)
-            and _may_be_invalid(start)
-            and not (yield from self._read_valid_entry(key))
-        ):
-            return 0
-        return int(reply)
+        try:
+            start = yield Send(_read_start(key))
+        except WrongTypeError:
+            return True
+        return bool((yield from self._read_valid_entry(key)) if _may_be_invalid(start) else start)
 
     def _read_valid_entry(self, key: str) -> Steps[Entry | None]:
         raw = yield Send(read_request("GET", key))
@@ -307,9 +332,18 @@ class PlainValues:
         except UnreadableValueError:
             return None
 
-    def delete(self, keys: Collection[str]) -> Steps[int]:
-        """Delete keys and return how many existed."""
-        return sum((yield from changing(keys, _execute_all([write_request("UNLINK", key) for key in keys]))))
+    def delete(self, keys: Collection[str]) -> Steps[list[int]]:
+        """Delete keys, and return 1 for each key that existed and 0 for each other key."""
+        return changing(keys, self._delete(keys))
+
+    def _delete(self, keys: Collection[str]) -> Steps[list[int]]:
+        # A command with several keys would fail while their slot is migrated key by key.
+        requests = [*map(read_reference, keys), *[write_request("UNLINK", key) for key in keys]]
+        replies: list[Any] = (yield SendAll(requests)) if keys else []
+        references, counts = replies[: len(keys)], replies[len(keys) :]
+        _raise_errors(counts)
+        yield from free_parts(keys, references)
+        return counts
 
     def delete_one(self, key: str) -> Steps[bool]:
         """Delete a key and return whether it existed, unless its value had been invalidated."""
@@ -317,17 +351,20 @@ class PlainValues:
 
     def _delete_one(self, key: str) -> Steps[bool]:
         start, deleted = yield SendAll(
-            [read_request("GETRANGE", key, 0, _TAGS_END_MAX), write_request("UNLINK", key)]
+            [read_request("GETRANGE", key, 0, _DELETED_START_BYTES - 1), write_request("UNLINK", key)]
         )
         if isinstance(deleted, Exception):
             raise deleted
-        if deleted and _tagged_entry(start) is not None:
-            return (yield from self._valid_entry(start)) is not None
-        return bool(deleted)
+        if not deleted or type(start) is not bytes or start[:HEADER_BYTES] in _PLAIN_HEADERS:
+            return bool(deleted)
+        yield from free_parts([key], [start])
+        tags = stored_tags(start)
+        tags = tags[: tags.rfind(b"\n") + 1]  # a long list is truncated
+        return (yield from tags_in(self.tag_prefix, tags).has_versions(tags))
 
     def read_starts(self, keys: Sequence[Any]) -> Steps[list[bytes | None]]:
         """Return each key's first bytes, which are empty for a missing key and None for another data type."""
-        starts = yield SendAll([read_request("GETRANGE", key, 0, _START_BYTES - 1) for key in keys])
+        starts = yield SendAll([_read_start(key) for key in keys])
         for start in starts:
             if isinstance(start, Exception) and not isinstance(start, WrongTypeError):
                 raise start
@@ -353,13 +390,6 @@ class PlainValues:
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)
-
-
-def overwrite_args(key: str, raw: bytes, ttl_ms: int | None) -> tuple[Any, ...] | None:
-    """Build the SET that stores ``raw`` and returns the old value, or None if ``raw`` needs parts."""
-    if ttl_ms is None:
-        return "SET", key, raw, "GET"
-    return None if len(raw) > PART_BYTES else ("SET", key, raw, "PX", ttl_ms, "GET")
 
 
 def is_encoded_value(start: bytes) -> bool:
@@ -391,18 +421,34 @@ def _tag_ttl_ms(ttl_ms: int | None) -> int:
     return _PERSISTENT_TAG_TTL_MS if ttl_ms is None else ttl_ms
 
 
-def _read_header(key: str) -> Request[Any]:
-    return read_request("GETRANGE", key, 0, HEADER_BYTES - 1)
+def _set_options(ttl_ms: int | None, condition: str) -> tuple[str | int, ...]:
+    expiry = () if ttl_ms is None else ("PX", ttl_ms)
+    return (*expiry, condition) if condition else expiry
 
 
-def _may_be_invalid(header: bytes) -> bool:
-    """Return whether a header is that of a value with tags, or was written by a cached function."""
-    return header[:1] == bytes([MAGIC]) and (not is_encoded_value(header) or any(header[-2:]))
+def _set_expiry(key: str, ttl_ms: int | None) -> Request[Any]:
+    return write_request("PERSIST", key) if ttl_ms is None else write_request("PEXPIRE", key, ttl_ms)
+
+
+def _read_start(key: str) -> Request[Any]:
+    return read_request("GETRANGE", key, 0, _START_BYTES - 1)
+
+
+def _may_be_invalid(start: bytes) -> bool:
+    """Return whether a string starts like a value with tags, or like one that a cached function wrote."""
+    header = start[:HEADER_BYTES]
+    if not header or header in _PLAIN_HEADERS:
+        return False
+    return header[0] == MAGIC and (not is_encoded_value(header) or any(header[-2:]))
 
 
 def _execute_all(requests: list[Request[Any]]) -> Steps[list[Any]]:
     replies: list[Any] = (yield SendAll(requests)) if requests else []
+    _raise_errors(replies)
+    return replies
+
+
+def _raise_errors(replies: Iterable[Any]) -> None:
     for reply in replies:
         if isinstance(reply, Exception):
             raise reply
-    return replies

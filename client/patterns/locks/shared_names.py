@@ -7,16 +7,16 @@ that replaces a token therefore makes the lock's holder key authoritative (see
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any, Final
 
-from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps
+from pycluster.client.patterns.steps.steps import Send, Steps, read_request
+from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 
 LOCK_TOKEN_PREFIX: Final = LOCK_OWNER_PREFIX.encode()
+_IDEMPOTENT: Final = Access.IDEMPOTENT  # an enum's attributes are slow to look up
 _PRESERVE_SCRIPT: Final = Script(
     "if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('APPEND', KEYS[1], '*') end", repeatable=True
 )
@@ -28,27 +28,18 @@ def preserve_lock(key: str, replaced: bytes | None) -> Steps[None]:
         yield from _PRESERVE_SCRIPT.call([same_slot_key(key, ":held")], replaced)
 
 
-def overwrite(request: Request[Any]) -> Steps[bool]:
-    """Send a SET without NX or GET, preserve a lock that it replaces, and return whether it set the key."""
-    try:
-        replaced = yield Send(request.replace(args=(*request.args, "GET")))
-    except WrongTypeError as exc:
-        replaced = exc
-    return (yield from finish_overwrite(request, replaced))
+def probe_lock(key: str) -> Request[Any]:
+    """Build the command to pipeline after a SET of ``key``. Its reply is 0 unless a lock has that name.
+
+    A read before the SET would miss a lock that is acquired between the two commands. An empty SETRANGE
+    changes nothing and returns the length, and unlike STRLEN it does not count as a cache miss.
+    """
+    holder_key = same_slot_key(key, ":held")
+    return Request(("SETRANGE", holder_key, 0, b""), holder_key, _IDEMPOTENT, None, True, use_token=False)
 
 
-def overwrite_all(requests: Sequence[Request[Any]]) -> Steps[None]:
-    """Like :func:`overwrite`, for several keys in one batch."""
-    replies = (yield SendAll([one.replace(args=(*one.args, "GET")) for one in requests])) if requests else []
-    for request, replaced in zip(requests, replies, strict=True):
-        yield from finish_overwrite(request, replaced)
-
-
-def finish_overwrite(request: Request[Any], replaced: bytes | Exception | None) -> Steps[bool]:
-    """Complete :func:`overwrite`, given the reply to ``request`` with the GET option."""
-    if isinstance(replaced, WrongTypeError):  # only a SET without GET replaces another data type
-        return bool((yield Send(request)))
-    if isinstance(replaced, Exception):
-        raise replaced
-    yield from preserve_lock(str(request.key), replaced)
-    return replaced is not None or "XX" not in request.args[3:]
+def preserve_probed_lock(key: str) -> Steps[None]:
+    """Like :func:`preserve_lock`, for a lock that :func:`probe_lock` has found."""
+    owner = yield Send(read_request("GET", same_slot_key(key, ":held")))
+    if owner is not None and not owner.endswith(b"*"):
+        yield from preserve_lock(key, owner)

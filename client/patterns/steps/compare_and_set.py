@@ -5,7 +5,7 @@ Valkey and pycluster support this natively (SET with IFEQ, and DELIFEQ). Older s
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import attrs
@@ -13,6 +13,8 @@ import attrs
 from pycluster.client.errors import ResponseError
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
+from pycluster.client.patterns.values.envelope import is_multipart
+from pycluster.client.patterns.values.parts import free_parts
 from pycluster.client.protocol.request import Request
 
 _COMPARE_AND_SET_SCRIPT = Script(
@@ -74,12 +76,7 @@ class CompareAndSet:
 
         Commands for the same slot run after the replacement.
         """
-        expiry = ("KEEPTTL",) if ttl_ms is None else ("PX", ttl_ms)
-        return self._execute(
-            lambda: write_request("SET", key, value, "IFEQ", expected, *expiry),
-            lambda: _COMPARE_AND_SET_SCRIPT.request([key], expected, value, *expiry),
-            extra_requests,
-        )
+        return self._execute(Swap(key, expected, value, ttl_ms), extra_requests)
 
     def swap_many(self, swaps: Sequence[Swap], *, cleanup: bool = False) -> Steps[list[bool]]:
         """Apply several swaps in one batch, and return whether each succeeded."""
@@ -89,9 +86,8 @@ class CompareAndSet:
         if self._has_commands and any(map(_is_unsupported, replies)):
             self._has_commands = False
             replies = yield SendAll([self._swap_request(swap) for swap in swaps], cleanup)
-        for reply in replies:
-            if isinstance(reply, Exception):
-                raise reply
+        for swap, reply in zip(swaps, replies, strict=True):
+            yield from _finish(swap, reply)
         return [bool(reply) for reply in replies]
 
     def _swap_request(self, swap: Swap) -> Request[Any]:
@@ -113,30 +109,26 @@ class CompareAndSet:
         """Delete ``key`` if its value is ``expected``, and pipeline ``extra_requests``. Runs even after a
         cancellation.
         """
-        return self._execute(
-            lambda: write_request("DELIFEQ", key, expected),
-            lambda: _COMPARE_AND_DELETE_SCRIPT.request([key], expected),
-            extra_requests,
-            cleanup=True,
-        )
+        return self._execute(Swap(key, expected), extra_requests, cleanup=True)
 
     def _execute(
-        self,
-        command: Callable[[], Request[Any]],
-        script: Callable[[], Request[Any]],
-        extra_requests: Sequence[Request[Any]],
-        *,
-        cleanup: bool = False,
+        self, swap: Swap, extra_requests: Sequence[Request[Any]], *, cleanup: bool = False
     ) -> Steps[list[Any]]:
-        replies: list[Any] = []
-        if self._has_commands:
-            replies = yield SendAll([command(), *extra_requests], cleanup)
-            self._has_commands = not _is_unsupported(replies[0])
-        if not self._has_commands:
-            replies = yield SendAll([script(), *extra_requests], cleanup)
-        if isinstance(replies[0], Exception):
-            raise replies[0]
+        is_native = self._has_commands
+        replies: list[Any] = yield SendAll([self._swap_request(swap), *extra_requests], cleanup)
+        if is_native and _is_unsupported(replies[0]):
+            self._has_commands = False
+            replies = yield SendAll([self._swap_request(swap), *extra_requests], cleanup)
+        yield from _finish(swap, replies[0])
         return replies
+
+
+def _finish(swap: Swap, reply: Any) -> Steps[None]:
+    """Raise an error reply, or free the parts of the value that ``swap`` has removed."""
+    if isinstance(reply, Exception):
+        raise reply
+    if reply and is_multipart(swap.expected or b"") and not is_multipart(swap.value or b""):
+        yield from free_parts([swap.key], [swap.expected])
 
 
 def _is_unsupported(reply: Any) -> bool:

@@ -21,10 +21,10 @@ def same_slot_key(key: str, suffix: str) -> str:
     """Derive a key in the same hash slot as ``key``, so that commands stay ordered and a script can use
     both.
     """
+    if "{" not in key and "}" not in key and key:
+        return f"{{{key}}}{suffix}"
     start = key.find("{")
     end = key.find("}", start + 1)
     if start >= 0 and end > start + 1:
         return key + suffix  # the key's own hash tag still determines the slot
-    if "{" not in key and "}" not in key and key:
-        return f"{{{key}}}{suffix}"
     return f"{{{hash_tag_for_slot(key_slot(key.encode('utf-8', 'surrogateescape')))}}}{key}{suffix}"

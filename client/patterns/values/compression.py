@@ -12,6 +12,8 @@ from pycluster.client.forks import defer_forks
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 
+COMPRESSION_LEVEL = 1
+"""Compresses a page in about 70% of the time of the default level 3, to a size that is 3% larger."""
 COMPRESSION_RATIO_MAX = 0.9
 """A value is stored compressed only if it shrinks below this fraction of its original size."""
 
@@ -20,7 +22,7 @@ COMPRESSION_RATIO_MAX = 0.9
 class Zstd:
     """The compress and decompress functions of a zstd implementation."""
 
-    compress: Callable[[bytes], bytes]
+    compress: Callable[[bytes, int], bytes]
     decompress: Callable[[bytes], bytes]
 
 
@@ -41,7 +43,7 @@ def compress(data: bytes) -> bytes | None:
     zstd = _load_zstd()
     if zstd is None:
         return None
-    compressed = zstd.compress(data)
+    compressed = zstd.compress(data, COMPRESSION_LEVEL)
     return compressed if len(compressed) < COMPRESSION_RATIO_MAX * len(data) else None
 
 

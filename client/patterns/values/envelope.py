@@ -25,7 +25,7 @@ from typing import Final
 
 import attrs
 
-from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values import compression
 
 MAGIC: Final = 0xFC
@@ -53,6 +53,8 @@ _LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, _LOAD_LOCK_CODE))
 _LOAD_TIME_US_MAX: Final = 2**32 - 1
 
 HEADER_BYTES: Final = _HEADER.size
+ENVELOPE_BYTES_MAX: Final = 512 * 2**20
+"""The longest string that a server accepts by default."""
 FOREVER_MS: Final = 2**63
 """The ``fresh_until_ms`` of a value that has no loader, and is therefore never refreshed."""
 
@@ -147,6 +149,10 @@ def pack_envelope(
     header = _HEADER.pack(
         MAGIC, VERSION, flags, code, fresh_until_ms, min(cost_us, _LOAD_TIME_US_MAX), len(tags)
     )
+    if (size := HEADER_BYTES + len(tags) + len(entry_id_bytes) + len(payload)) > ENVELOPE_BYTES_MAX:
+        raise SerializationError(
+            payload, f"its size of {size >> 20} MiB exceeds the limit of {ENVELOPE_BYTES_MAX >> 20} MiB"
+        )
     return b"".join((header, tags, entry_id_bytes, payload))
 
 
@@ -230,10 +236,11 @@ def stored_tags(raw: bytes) -> bytes:
     return raw[HEADER_BYTES : HEADER_BYTES + int.from_bytes(raw[HEADER_BYTES - 2 : HEADER_BYTES])]
 
 
-def replace_tags(entry: Entry, tags: bytes) -> bytes:
-    """Return the entry's envelope with another tag list."""
+def replace_tags(entry: Entry, tags: bytes) -> Entry:
+    """Return the entry with another tag list."""
     rest = memoryview(entry.raw)[HEADER_BYTES + len(entry.tags) :]
-    return b"".join((entry.raw[: HEADER_BYTES - 2], len(tags).to_bytes(2), tags, rest))
+    raw = b"".join((entry.raw[: HEADER_BYTES - 2], len(tags).to_bytes(2), tags, rest))
+    return attrs.evolve(entry, raw=raw, tags=tags)
 
 
 def with_fresh_until(raw: bytes, until_ms: int) -> bytes:

@@ -1,69 +1,52 @@
-"""Splits large values across several keys, because a multi-megabyte value would stall its node's other
-clients.
+"""Reads and frees the values above 1 MiB that releases up to 0.7.0 split across several keys.
+
+The value's own key holds an envelope that ends with a reference to the parts. Values are no longer split,
+because a server deletes, expires and evicts each key separately.
 """
 
 from __future__ import annotations
 
+import logging
 import re
 import struct
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
-import attrs
+from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
+from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, Entry
+from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.request import Request
 
-from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
-from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, HEADER_BYTES, Entry
-
-PART_BYTES: Final = 1024 * 1024
-"""The size of each part. Values up to this size are not split."""
-
-PARTS_MAX: Final = 512
-"""Maximum number of parts per value. Anything larger is unsuitable for a cache."""
+log = logging.getLogger(__name__)
 
 _SEARCH_PART_KEY_SUFFIX: Final = re.compile(rb":part:[0-9a-f]{16}:[0-9]+$").search
 _PARTS_REFERENCE_STRUCT: Final = struct.Struct(">16sH")
+_MATCH_REFERENCE: Final = re.compile(rb"[0-9a-f]{16}[\0-\2].", re.DOTALL).fullmatch
+_REFERENCE_OFFSET: Final = -_PARTS_REFERENCE_STRUCT.size
+_IDEMPOTENT: Final = Access.IDEMPOTENT  # an enum's attributes are slow to look up
 
 
-@attrs.frozen
-class Parts:
-    """A value that has been split into parts.
+def read_reference(key: str) -> Request[Any]:
+    """Build the read to pipeline before a write of ``key``. Pass its reply to :func:`free_parts`."""
+    return Request(("GETRANGE", key, _REFERENCE_OFFSET, -1), key, _IDEMPOTENT, None, True, use_token=False)
 
-    Attributes:
-        head: Stored under the value's own key. It identifies the value's parts.
-        rest: The parts, by key. They must be stored before the head.
+
+def free_parts(keys: Iterable[str], removed: Iterable[object]) -> Steps[None]:
+    """Delete the parts of removed values, given each value or its last bytes.
+
+    A value that only resembles a reference is harmless, because the keys of its parts do not exist.
     """
-
-    head: bytes
-    rest: dict[str, bytes]
-
-
-def split_envelope(
-    key: str, envelope: bytes, metadata_size: int, new_token: Callable[[], str]
-) -> Parts | None:
-    """Split an envelope into parts. Return None if it is small enough for one key.
-
-    Args:
-        key: The value's key.
-        envelope: The result of :func:`~pycluster.client.patterns.values.envelope.seal`.
-        metadata_size: The number of bytes between the header and the value.
-        new_token: Returns a unique 16-character token, so that the parts of two values are never mixed.
-    """
-    if len(envelope) <= PART_BYTES:
-        return None
-    start = HEADER_BYTES + metadata_size
-    count = -(-(len(envelope) - start) // PART_BYTES)
-    if count > PARTS_MAX:
-        size = len(envelope) // PART_BYTES
-        raise SerializationError(envelope, f"its size of {size} MiB exceeds the limit of {PARTS_MAX} MiB")
-    token = new_token().encode("ascii")
-    header = bytearray(envelope[:start])
-    header[2] |= FLAG_MULTIPART
-    body = memoryview(envelope)[start:]
-    chunks = (bytes(body[at : at + PART_BYTES]) for at in range(0, len(body), PART_BYTES))
-    return Parts(
-        bytes(header) + _PARTS_REFERENCE_STRUCT.pack(token, count),
-        dict(zip(_build_part_keys(key, token, count), chunks, strict=True)),
-    )
+    parts: list[str] = []
+    for key, raw in zip(keys, removed, strict=True):
+        if type(raw) is bytes and (reference := _MATCH_REFERENCE(raw[_REFERENCE_OFFSET:])):
+            parts += _build_part_keys(key, *_PARTS_REFERENCE_STRUCT.unpack(reference[0]))
+    if parts:
+        replies = yield SendAll(
+            [write_request("UNLINK", one, repeatable=True) for one in parts], cleanup=True
+        )
+        if errors := [reply for reply in replies if isinstance(reply, Exception)]:
+            log.warning("%d parts of removed values remain until they expire: %s", len(errors), errors[0])
 
 
 def part_keys(key: str, entry: Entry) -> list[str]:

@@ -246,6 +246,10 @@ class Codec:
             return BYTES_SERIALIZER_CODE[0], value
         return self.serializer.code[0], self.serializer.dumps(value)
 
+    def can_load(self, code: int) -> bool:
+        """Return whether this codec reads the serializer with this code."""
+        return code in self._readers
+
     def loads(self, code: int, data: bytes) -> Any:
         """Deserialize a value. Raises UnreadableValueError."""
         reader = self._readers.get(code)

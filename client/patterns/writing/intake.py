@@ -54,16 +54,14 @@ class ChangeIntake:
         store, full_key = self.store, self.store.prefix + key
         until_ms = clock.unix_ms() + self.ttl_ms
         encoded = store.values.encode(
-            full_key,
             value,
             fresh_until_ms=until_ms,
             tags=tag_versions,
             flags=FLAG_UNWRITTEN | FLAG_UNCONFIRMED,
             entry_id=entry_id,
-            never_split=True,  # parts could be evicted
         )
         store.flights.forget(full_key)
-        yield from put(full_key, encoded.head, entry_id, self.journal.key)
+        yield from put(full_key, encoded.raw, entry_id, self.journal.key)
         store.flights.forget(full_key)
         match ChangeState((yield Send(self.journal.state_request(key, entry_id)))):
             case ChangeState.PENDING:

@@ -116,12 +116,11 @@ def _store(
     """Replace the load lock with the value. Return False if the lock is gone or the cluster is
     unavailable.
     """
-    encoded = store.values.encode(full_key, value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions)
+    encoded = store.values.encode(value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions)
     try:
-        yield from store.values.store_parts(encoded, ttl_ms)
         wakeups = wakeup_commands(full_key, load_lock)
         reply, *_ = yield from cas.replace_with_extra_requests(
-            full_key, load_lock.raw, encoded.head, ttl_ms, wakeups
+            full_key, load_lock.raw, encoded.raw, ttl_ms, wakeups
         )
     except ClusterError as exc:
         log.warning("saved %s but failed to cache it: %s", full_key, exc)

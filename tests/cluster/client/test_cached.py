@@ -358,19 +358,6 @@ def test_mixing_sync_and_async_apis_is_rejected(address: tuple[str, int]) -> Non
         AsyncCache(AsyncCluster(*address)).cached(60)(_fail)  # type: ignore[arg-type]
 
 
-def test_large_value_is_split_across_several_keys(address: tuple[str, int]) -> None:
-    with Cluster(*address) as cluster:
-        cache = Cache(cluster, compress_above=None)
-        value = bytes(range(256)) * 4 * 1024 * 3
-        assert cache.get_or_load("large", lambda: value, 60) == value
-        assert cache.get("large") == value
-        parts = list(cluster.scan_iter("large:part:*"))
-        assert len(parts) == 3
-        cluster.delete(parts[0])
-        assert cache.get("large") is None
-        assert cache.get_or_load("large", lambda: "small", 60) == "small"
-
-
 @pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed")
 def test_server_without_conditional_set_falls_back_to_a_script(tmp_path: Path) -> None:
     port = free_port()

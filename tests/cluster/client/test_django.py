@@ -1,8 +1,10 @@
 """The Django cache backend, used the way Django and its applications use it."""
 
 import asyncio
+import contextlib
 import datetime
 import gc
+import inspect
 import pickle
 import time
 from collections import OrderedDict
@@ -15,6 +17,7 @@ from client_servers.django_backend import BACKEND, PICKLE, about, url
 from client_servers.django_backend import cache as cache
 from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import cache as default_cache
+from django.core.cache.backends.base import BaseCache
 from django.http import HttpRequest, HttpResponse
 from django.test import RequestFactory
 from django.test.utils import override_settings
@@ -26,6 +29,7 @@ from pycluster.client import Cluster
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
 from pycluster.client.patterns import LockTimeoutError, SerializationError
 from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.steps.steps import Send
 
 
 def test_basic_operations_follow_the_django_cache_api(cache: ClusterCache) -> None:
@@ -231,14 +235,57 @@ def test_django_redis_extensions_are_supported(cache: ClusterCache) -> None:
     assert cache.delete_pattern("*") == 3
 
 
-def test_touch_extends_the_ttl_of_all_parts_of_a_large_value(
-    cache: ClusterCache, scripted: tuple[str, int]
-) -> None:
-    cache.set("large", bytes(2_500_000), timeout=60)
-    assert cache.touch("large", 600)
-    with Cluster(*scripted) as cluster:
-        ttls = {cluster.pttl(key) // 100_000 for key in cluster.scan_iter("site?1?:1:large*")}
-    assert ttls == {5}
+def test_incr_returns_all_64_bits(cache: ClusterCache) -> None:
+    cache.set("n", 2**63 - 3)
+    assert [cache.incr("n"), cache.decr("n", 2**62 + 1)] == [2**63 - 2, 2**62 - 3]
+
+
+def test_socket_timeouts_of_none_select_the_defaults(scripted: tuple[str, int]) -> None:
+    options = {"SOCKET_TIMEOUT": None, "SOCKET_CONNECT_TIMEOUT": None}
+    assert ClusterCache(url(scripted), {"OPTIONS": options}).get("absent", 1) == 1
+
+
+def test_no_inherited_async_method_uses_the_thread_of_the_orm() -> None:
+    inherited = {
+        name
+        for name, method in vars(BaseCache).items()
+        if inspect.iscoroutinefunction(method) and getattr(ClusterCache, name) is method
+    }
+    assert inherited == {"adecr", "adecr_version"}  # they only call `aincr` and `aincr_version`
+
+
+def test_backends_share_parsed_options_until_the_options_change() -> None:
+    params: dict[str, Any] = {"OPTIONS": {"compress_above": 1}}
+    first, second = (ClusterCache("redis://127.0.0.1", params) for _ in range(2))
+    assert first._values is second._values
+    params["OPTIONS"]["enabled"] = False
+    assert not ClusterCache("redis://127.0.0.1", params).enabled
+
+
+def test_get_or_set_replaces_an_undecodable_value_with_a_valid_header(cache: ClusterCache) -> None:
+    cache._client.set(cache.make_key("corrupt"), cache._values.encode("text")[:-3])
+    assert (cache.get_or_set("corrupt", "new"), cache.get("corrupt")) == ("new", "new")
+
+
+def test_lock_acquired_just_before_the_set_command_stays_held(cache: ClusterCache) -> None:
+    lock, steps = cache.lock("raced", timeout=600), cache._values.set(cache.make_key("raced"), "text", 60_000)
+
+    def interleave() -> Any:
+        batch: Any = next(steps)
+        replies = []
+        for request in batch.requests:
+            if request.args[0] == "SET":
+                lock.acquire()
+            replies.append((yield Send(request)))
+        reply = replies
+        with contextlib.suppress(StopIteration):
+            while True:
+                reply = yield steps.send(reply)
+
+    cache.run(interleave())
+    assert cache.delete("raced")
+    assert not cache.lock("raced").acquire(blocking=False)
+    lock.release()
 
 
 def test_location_accepts_several_urls_in_one_string(scripted: tuple[str, int]) -> None:

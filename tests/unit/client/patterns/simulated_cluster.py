@@ -110,6 +110,8 @@ class FakeKeyspace:
                     return 0
                 self.data[key] = current, self._now_ms() + rest[0]
                 return 1
+            case "GETRANGE":
+                return (current or b"")[rest[0] : rest[1] + 1 or None]
             case "PTTL":
                 return -2 if current is None else self.data[key][1] - self._now_ms()
             case "RPUSH":

@@ -9,13 +9,14 @@ from hypothesis import strategies as st
 from pycluster.client.patterns import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
+    FLAG_MULTIPART,
     Entry,
     LoadLock,
     pack_envelope,
     parse_envelope,
     with_fresh_until,
 )
-from pycluster.client.patterns.values.parts import PART_BYTES, join_parts, part_keys, split_envelope
+from pycluster.client.patterns.values.parts import join_parts, part_keys
 
 STORED = bytes.fromhex("fc01006a0000018bcfe568000000002a0000") + b'{"a":1}'
 
@@ -70,26 +71,21 @@ def test_updating_the_freshness_deadline_preserves_other_fields() -> None:
     assert (later.fresh_until_ms, later.cost_us, later.payload()) == (2**41, 42, b'{"a":1}')
 
 
-def test_large_value_is_split_into_parts_and_rejoined() -> None:
-    payload = os.urandom(2 * PART_BYTES + 1)
-    envelope = pack_envelope(payload, code=1, fresh_until_ms=5, tags=b"line\n")
-    parts = split_envelope("key", envelope, len(b"line\n"), lambda: "0" * 16)
-    assert parts is not None
-    assert [len(part) for part in parts.rest.values()] == [PART_BYTES, PART_BYTES, 1]
-    head = entry_of(parts.head)
-    assert part_keys("key", head) == list(parts.rest)
-    joined = join_parts(head, list(parts.rest.values()))
+def test_parts_of_an_earlier_release_are_rejoined() -> None:
+    head = entry_of(
+        pack_envelope(b"a" * 16 + b"\0\2", code=1, flags=FLAG_MULTIPART, fresh_until_ms=5, tags=b"line\n")
+    )
+    assert part_keys("key", head) == [f"key:part:{'a' * 16}:{index}" for index in range(2)]
+    joined = join_parts(head, [b"pay", b"load"])
     assert joined is not None
-    assert (joined.payload(), joined.tags, joined.raw) == (payload, b"line\n", envelope)
-    assert join_parts(head, [b"", None, b""]) is None
+    assert joined.raw == pack_envelope(b"payload", code=1, fresh_until_ms=5, tags=b"line\n")
+    assert join_parts(head, [b"", None]) is None
 
 
-def test_value_splitting_respects_the_part_size_and_the_maximum_size() -> None:
-    assert split_envelope("key", bytes(PART_BYTES), 0, str) is None
-
+def test_value_above_the_maximum_size_is_rejected() -> None:
     class Huge(bytes):
         def __len__(self) -> int:
             return 2**40
 
     with pytest.raises(SerializationError, match="MiB"):
-        split_envelope("key", Huge(), 0, lambda: "0" * 16)
+        pack_envelope(Huge(), code=1, fresh_until_ms=5)

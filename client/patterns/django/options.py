@@ -1,0 +1,104 @@
+"""Parses a cache's settings once per process, because under ASGI Django creates a backend per request."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import attrs
+
+from pycluster.client.patterns.cache.verification import validate_share
+from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
+from pycluster.client.patterns.django.near import near_cache_for
+from pycluster.client.patterns.django.plain_values import PlainValues
+from pycluster.client.patterns.values.serializers import (
+    MSGPACK,
+    PICKLE,
+    Codec,
+    JsonSerializer,
+    Serializer,
+    resolve_serializer,
+)
+from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
+from pycluster.client.url import URL_SEPARATOR
+
+
+class _DjangoJsonSerializer(JsonSerializer):
+    _advice = """cache JSON types only, or add "serializer": "pickle" to the cache's OPTIONS"""
+
+
+SERIALIZERS: Final[Mapping[str, Serializer]] = {
+    # Templates and REST frameworks produce subclasses of str and dict.
+    "json": _DjangoJsonSerializer(exact=False),
+    "msgpack": MSGPACK,
+    "pickle": PICKLE,
+}
+_OPTION_ALIASES: Final = {
+    "PASSWORD": "password",
+    "SOCKET_TIMEOUT": "timeout_s",
+    "SOCKET_CONNECT_TIMEOUT": "connect_timeout_s",
+    "IGNORE_EXCEPTIONS": "ignore_exceptions",
+}
+"""Maps django-redis option names to this backend's option names."""
+_IGNORED_OPTIONS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
+"""Options for other backends. They are ignored, because the server applies its own eviction policy."""
+_PARSED_MAX: Final = 256
+
+_parsed: Final[dict[str, CacheOptions]] = {}
+
+
+@attrs.frozen(eq=False, repr=False, kw_only=True)  # the options may contain a password
+class CacheOptions:
+    """The state that backends with equal settings share. ``given`` is a copy of their ``OPTIONS``."""
+
+    given: dict[str, Any]
+    enabled: bool
+    ignore_exceptions: bool | None
+    verify_hits: float
+    config: ClientConfig
+    values: PlainValues
+
+
+def parse_options(location: object, key_prefix: str, given: Mapping[str, Any]) -> CacheOptions:
+    """Return the parsed ``LOCATION``, ``KEY_PREFIX`` and ``OPTIONS`` of a cache. Raises UsageError."""
+    name = f"{location!r} {key_prefix!s} {given!r}"
+    options = _parsed.get(name)
+    if options is None or options.given != given:  # different objects can have the same repr
+        if len(_parsed) >= _PARSED_MAX:
+            _parsed.clear()
+        options = _parsed[name] = _parse(location, key_prefix, given)
+    return options
+
+
+def _parse(location: object, key_prefix: str, given: Mapping[str, Any]) -> CacheOptions:
+    settings = {
+        _OPTION_ALIASES.get(name, name): value
+        for name, value in given.items()
+        # In django-redis, None is the default of each aliased option.
+        if name not in _IGNORED_OPTIONS and not (value is None and name in _OPTION_ALIASES)
+    }
+    enabled = bool(settings.pop("enabled", True))
+    serializer = resolve_serializer(settings.pop("serializer", "json"), SERIALIZERS)
+    codec = ValueCodec(Codec(serializer), settings.pop("compress_above", COMPRESS_ABOVE_DEFAULT_BYTES))
+    verify_hits = validate_share(settings.pop("verify_hits", 0.0))
+    ignore_exceptions = settings.pop("ignore_exceptions", None)
+    near_option = settings.pop("near_cache", None)
+    config = ClientConfig(split_location(location), settings)
+    values = PlainValues(codec, tag_prefix=f"{key_prefix}:")  # tags apply to all versions of the keys
+    if near_option not in (None, False):
+        values.near = near_cache_for(CLIENTS.blocking_driver(config).client, values.tag_prefix, near_option)
+    return CacheOptions(
+        given=dict(given),
+        enabled=enabled,
+        ignore_exceptions=ignore_exceptions,
+        verify_hits=verify_hits,
+        config=config,
+        values=values,
+    )
+
+
+def split_location(location: object) -> list[str]:
+    """Return the URLs of a ``LOCATION``."""
+    if isinstance(location, str) or not isinstance(location, Iterable):  # other backends accept a Path
+        return URL_SEPARATOR.split(str(location))
+    return list(location)
