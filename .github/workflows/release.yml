@@ -20,6 +20,7 @@ jobs:
     strategy:
       matrix:
         include:
+          # Each architecture has a wheel of both packages. Other platforms install the pure Python client.
           - {name: wheel-x86_64, words: --pgo x86_64}
           - {name: wheel-aarch64, words: aarch64}
           - {name: source-and-client, words: source client}

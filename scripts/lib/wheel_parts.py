@@ -7,6 +7,7 @@ import json
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -41,10 +42,10 @@ def linked_libraries(crate: str, features: list[str], target: str) -> set[tuple[
     return found
 
 
-def bill_of_materials(target: str) -> dict[str, Any]:
+def bill_of_materials(target: str, crates: Iterable[str] = CRATES) -> dict[str, Any]:
     """Return the SBOM document. Raises `CalledProcessError` if `cargo tree` fails."""
     found = set[tuple[str, str, str]]().union(
-        *(linked_libraries(crate, features, target) for crate, features in CRATES.items())
+        *(linked_libraries(crate, CRATES[crate], target) for crate in crates)
     )
     return {
         "bomFormat": "CycloneDX",

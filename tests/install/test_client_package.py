@@ -1,5 +1,8 @@
 """The client-only package: its contents, and its coexistence with the full package."""
 
+import base64
+import hashlib
+import json
 import shutil
 import subprocess
 import sys
@@ -121,6 +124,39 @@ def test_each_package_works_after_the_other_is_uninstalled(wheel: zipfile.ZipFil
     for name in FULL_PACKAGE_FILES:
         (packages / name).unlink()
     assert _import_client(packages).startswith(f"{packages}/pycluster_client/")
+
+
+def test_pip_selects_the_native_wheel_and_falls_back_to_the_pure_wheel(
+    wheel: zipfile.ZipFile, packages: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("PYCLUSTER_PURE_PYTHON", raising=False)
+    pure = Path(shutil.copy(str(wheel.filename), tmp_path))
+    version, tag = pure.name.split("-")[1], f"cp311-abi3-{sysconfig.get_platform().replace('-', '_')}"
+    accelerator, notices = "client/protocol/accelerator/_native.abi3.so", "THIRD-PARTY-NOTICES.txt"
+    full, info = tmp_path / f"pycluster-{version}-{tag}.whl", f"pycluster-{version}.dist-info"
+    with zipfile.ZipFile(full, "w") as archive:
+        archive.write(CHECKOUT / accelerator, f"pycluster/{accelerator}")
+        archive.write(CHECKOUT / notices, f"{info}/licenses/{notices}")
+        archive.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: {tag}\n")
+    _run(sys.executable, "scripts/lib/client_wheel.py", pure, full, "x86_64-unknown-linux-gnu", cwd=CHECKOUT)
+
+    info = f"pycluster_client-{version}.dist-info"
+    with zipfile.ZipFile(tmp_path / f"pycluster_client-{version}-{tag}.whl") as native:
+        record = [line.split(",") for line in native.read(f"{info}/RECORD").decode().splitlines()]
+        assert [name for name, *_ in record] == native.namelist()
+        for name, digest, _ in record[:-1]:
+            assert base64.urlsafe_b64decode(f"{digest[7:]}=") == hashlib.sha256(native.read(name)).digest()
+        assert f"License-File: {notices}" in native.read(f"{info}/METADATA").decode()
+        components = json.loads(native.read(f"{info}/sboms/rust.cdx.json"))["components"]
+        assert {each["name"] for each in components} & {"pyo3", "rustls"} == {"pyo3"}
+
+    pip = (sys.executable, "-m", "pip")
+    source = ("--no-index", "--no-deps", "--find-links", tmp_path, "pycluster-client")
+    _run(*pip, "install", "--no-compile", "--target", packages, *source, cwd=tmp_path)
+    program = "from pycluster.client.protocol import accelerator; print(accelerator.IS_NATIVE)"
+    assert _run(sys.executable, "-E", "-S", "-c", program, cwd=packages) == "True\n"
+    _run(*pip, "download", "--platform", "win_amd64", "--dest", "windows", *source, cwd=tmp_path)
+    assert (tmp_path / "windows" / pure.name).exists()
 
 
 def test_client_works_with_the_lowest_declared_dependency_versions(

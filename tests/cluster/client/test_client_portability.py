@@ -12,6 +12,7 @@ import pytest
 from client_servers.tls import TlsProxy, make_certificate
 
 from pycluster.client import Cluster
+from pycluster.client.protocol import accelerator
 
 PROGRAM = Path(__file__).parents[2] / "client_servers" / "every_feature.py"
 OTHER_PYTHON = os.environ.get("PYCLUSTER_TEST_CLIENT_PYTHON")
@@ -89,6 +90,12 @@ def test_client_that_is_loaded_twice_returns_the_right_replies(pycluster_cluster
         cluster.mset({"alice": "a", "bob": "b", "carol": "c"})
     host = f"import sys\nexec(sys.argv[1])\n{REPETITIONS[repetition]}"
     assert run(sys.executable, "-c", host, READ_KEYS.format(url=pycluster_cluster.url)) == ("a b c\n" * 2, "")
+
+
+def test_subinterpreter_gets_the_accelerator_if_it_imports_the_client_first() -> None:
+    program = "from pycluster.client.protocol import accelerator; print(accelerator.IS_NATIVE, flush=True)"
+    host = f"import sys\n{REPETITIONS['subinterpreter']}\nexec(sys.argv[1])"
+    assert run(sys.executable, "-c", host, program) == (f"{accelerator.IS_NATIVE}\nFalse\n", "")
 
 
 def test_client_calls_import_modules_only_while_forks_are_deferred(urls: list[str]) -> None:
