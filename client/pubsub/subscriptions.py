@@ -294,18 +294,22 @@ class SubscriberSteps:
         """
         limit_ms = self._router.options.timeout_ms
         for link in list(self._links.values()):
-            if now_ms - link.last_received_ms >= REACHABILITY_CHECK_MS:
-                try:
-                    link.connection.check_reachable()
-                except ConnectionLostError:
-                    self._drop_link(link)
-                    continue
+            if now_ms - link.last_received_ms < min(limit_ms, REACHABILITY_CHECK_MS):
+                continue
+            # Unread data shows that the application was absent, not that the server was silent.
+            if link.has_backlog or link.connection.is_readable():
+                continue
+            try:
+                link.connection.check_reachable()
+            except ConnectionLostError:
+                self._drop_link(link)
+                continue
             if now_ms - link.last_received_ms < limit_ms:
                 continue
             if link.last_ping_ms <= link.last_received_ms:
-                link.last_ping_ms = now_ms
                 if (yield Send(link.connection, pack(("PING",)))) is not None:
                     self._drop_link(link)
+                link.last_ping_ms = clock.monotonic_ms()  # a slow resubscription outdates `now_ms`
             elif now_ms - link.last_ping_ms >= limit_ms:
                 self._drop_link(link)
         is_missing = any(one.link is None for one in self._subscriptions.values())

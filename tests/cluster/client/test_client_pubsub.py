@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import queue
 from typing import Any
+from unittest import mock
 
 import pytest
 from client_servers import shells
 from client_servers.scripted import ScriptedServer, reply_sequence
 from client_servers.valkey import StandaloneValkey, ValkeyCluster
-from support.waiting import attempts_until_timeout
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.client import Cluster, ConnectionLostError, NoPermissionError, UsageError, key_slot
+from pycluster.client.pubsub import subscriptions
 
 PROTOCOLS = pytest.mark.parametrize("protocol", [2, 3])
 
@@ -192,3 +194,25 @@ def test_client_error_in_a_handler_is_raised_and_loses_no_message(shell: str) ->
 
     with ScriptedServer(reply_sequence(CONFIRMATION)) as server:
         shells.run(shell, scenario, server.address)
+
+
+@PROTOCOLS
+def test_subscriber_that_polls_less_often_than_its_timeout_loses_no_message(
+    shell: str, address: tuple[str, int], protocol: int
+) -> None:
+    async def scenario(client: Any) -> None:
+        async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
+            await subscriber.subscribe("rare")
+            (link,) = subscriber._links.values()
+            absence_ms = client.options.timeout_ms + 1_000
+            # The first poll sends a PING, and returns before the reply arrives.
+            link.last_received_ms -= absence_ms
+            with mock.patch.object(subscriptions, "wait_ready", return_value=[]):
+                assert await subscriber.get_message() is None
+            await client.publish("rare", "hello")
+            wait_until(link.connection.is_readable, "the reply")
+            link.last_received_ms -= absence_ms
+            link.last_ping_ms -= absence_ms
+            assert await subscriber.get_message(timeout=30) == _message("message", b"rare", b"hello")
+
+    shells.run(shell, scenario, address, protocol=protocol)
