@@ -98,6 +98,7 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
         if is_async:
             markcoroutinefunction(self)
         self._backend, self._site, self._is_async, self._bound = backend, site, is_async, ()
+        self._near = None if backend.near_cache is None else backend.near_cache.for_functions
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or call the function on a miss."""
@@ -106,7 +107,7 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
             return self._call_async(call_args, kwargs)  # type: ignore[return-value]  # R is a coroutine
         if not self._backend.enabled:
             return self._load(call_args, kwargs)  # type: ignore[no-any-return]
-        cache = CLIENTS.blocking_cache(self._backend._config, self._backend._cache_options)
+        cache = CLIENTS.blocking_cache(self._backend._config, self._backend._cache_options, self._near)
         result: R = cache.fetch(
             self._request(call_args, kwargs), functools.partial(self._load, call_args, kwargs)
         )
@@ -115,7 +116,7 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
     async def _call_async(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
         if not self._backend.enabled:
             return await self._load_async(args, kwargs)
-        cache = CLIENTS.async_cache(self._backend._config, self._backend._cache_options)
+        cache = CLIENTS.async_cache(self._backend._config, self._backend._cache_options, self._near)
         return await cache.fetch(
             self._request(args, kwargs), functools.partial(self._load_async, args, kwargs)
         )

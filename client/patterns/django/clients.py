@@ -8,12 +8,13 @@ import asyncio
 import json
 import threading
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
+from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.cache.cache import Cache
@@ -21,6 +22,8 @@ from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
 C = TypeVar("C")
+NearFactory: TypeAlias = Callable[[Any], object] | None
+"""Takes a client, and returns the ``near`` argument of its read-through cache."""
 
 
 @attrs.frozen(eq=False, repr=False)  # the settings may contain a password
@@ -87,17 +90,31 @@ class Clients:
                 )
             return driver
 
-    def blocking_cache(self, config: ClientConfig, options: Mapping[str, Any]) -> Cache:
+    def current_client(self, blocking: Cluster[Any]) -> Cluster[Any] | AsyncCluster[Any]:
+        """Return the running loop's counterpart of a blocking client, if any, or else that client."""
+        if (loop := asyncio_loop()) is not None:
+            for name, driver in self._blocking.copy().items():
+                if driver.client is blocking and (found := self._async.get(name, {}).get(loop)):
+                    return found.client
+        return blocking
+
+    def blocking_cache(
+        self, config: ClientConfig, options: Mapping[str, Any], near: NearFactory = None
+    ) -> Cache:
         """Return the read-through cache with these options that all threads share."""
-        return self._cache(Cache, self.blocking_driver(config), options)
+        return self._cache(Cache, self.blocking_driver(config), options, near)
 
-    def async_cache(self, config: ClientConfig, options: Mapping[str, Any]) -> AsyncCache:
+    def async_cache(
+        self, config: ClientConfig, options: Mapping[str, Any], near: NearFactory = None
+    ) -> AsyncCache:
         """Return the read-through cache with these options for the running event loop."""
-        return self._cache(AsyncCache, self.async_driver(config), options)
+        return self._cache(AsyncCache, self.async_driver(config), options, near)
 
-    def _cache(self, kind: Callable[..., C], driver: Any, options: Mapping[str, Any]) -> C:
-        name = (driver, *(id(one) if key == "serializer" else one for key, one in options.items()))
-        cache: C = self._caches.get(name) or self._caches.setdefault(name, kind(driver.client, **options))
+    def _cache(self, kind: Callable[..., C], driver: Any, options: Mapping[str, Any], near: NearFactory) -> C:
+        name = (driver, near, *(id(one) if key == "serializer" else one for key, one in options.items()))
+        cache: C = self._caches.get(name) or self._caches.setdefault(
+            name, kind(driver.client, near=near and near(driver.client), **options)
+        )
         return cache
 
     def close_stale_clients(self) -> None:

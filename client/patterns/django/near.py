@@ -1,47 +1,37 @@
 """The near cache of the Django backend, which all threads and event loops of a process share.
 
-Callers only read local copies and nominate hot keys. The listener thread makes the copies, so a tracking
-connection never blocks a caller or an event loop. A copy holds bytes, which each caller deserializes.
+Callers only read local copies and nominate hot keys. The tracking threads make the copies, so no caller
+waits for a tracking connection. A copy holds bytes, which each caller deserializes.
 """
 
 from __future__ import annotations
 
-import logging
-import threading
-from collections.abc import Collection, Mapping
-from typing import Any, Final, NamedTuple, TypeVar
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Any, Final, TypeVar
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import ClusterError, UsageError
-from pycluster.client.forks import check_fork
+from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.tags import Tags, tags_of
+from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.near.near_cache import NearCache
-from pycluster.client.patterns.near.state import NearSettings
-from pycluster.client.patterns.near.store import NearEntry
-from pycluster.client.patterns.steps.steps import Steps, read_request
+from pycluster.client.patterns.near.state import Client, Decode, NearSettings, PendingCopy
+from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
     FOREVER_MS,
     MAGIC,
-    Entry,
     parse_if_tagged,
     plain_header,
     stored_tags,
 )
 from pycluster.client.protocol.resp import encode
-from pycluster.client.routing.circuit_breaker import PROBE_BUDGET
-from pycluster.runtime import clock
-
-log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 
 HOT_READS_PER_S_DEFAULT: Final = 2
 COPY_BYTES_MAX: Final = 256 * 1_024
-NOMINATIONS_MAX: Final = 256
-"""Maximum number of keys that wait for their copy. Further keys are nominated by a later read."""
-PAUSE_AFTER_FAILURE_MS: Final = 250
 
 _near_caches: Final[dict[tuple[object, ...], SharedNearCache]] = {}
 
@@ -49,12 +39,14 @@ _near_caches: Final[dict[tuple[object, ...], SharedNearCache]] = {}
 def near_cache_for(client: Cluster[Any], tag_prefix: str, option: object) -> SharedNearCache:
     """Return the process's near cache for a value of the ``near_cache`` option. Raises UsageError."""
     settings = {} if option is True else option
-    names = NearSettings.__annotations__.keys()
-    if not isinstance(settings, Mapping) or not settings.keys() <= names:
+    names = [*NearSettings.__annotations__, "functions"]
+    if not isinstance(settings, Mapping) or settings.keys() - names:
         raise UsageError(f"invalid near_cache {option!r}; expected True or a dict with {', '.join(names)}")
-    for count in ("size", "hot_reads"):
+    for count in ("size", "bytes_max", "hot_reads"):
         if not isinstance(settings.get(count, 0), int):
             raise UsageError(f"the near_cache's {count} must be an integer, got {settings[count]!r}")
+    if not isinstance(settings.get("functions", False), bool):
+        raise UsageError(f"the near_cache's functions must be True or False, got {settings['functions']!r}")
     name = id(client), tag_prefix, repr(settings)
     if name not in _near_caches:
         _near_caches.setdefault(name, SharedNearCache(client, tag_prefix, settings))
@@ -76,40 +68,26 @@ def changing(keys: Collection[str], steps: Steps[R]) -> Steps[R]:
         drop_copies(keys)
 
 
-class _Nomination(NamedTuple):
-    """A value that a caller has read at ``read_ms``. ``entry`` is None for an integer."""
-
-    placeholder: NearEntry
-    raw: bytes
-    entry: Entry | None
-    tags: Tags
-    read_ms: int
-
-
 class SharedNearCache(NearCache):
-    """A near cache whose copies are integers or plain envelopes. Its thread starts with the first hot key."""
+    """A near cache that is always active. The copy of a key is an integer's digits or a plain envelope."""
 
-    _THREAD_NAME = "pycluster-django-near-cache"
+    _queries_candidates = False  # with a low threshold, every key that was read would be a candidate
 
     def __init__(self, cluster: Cluster[Any], tag_prefix: str, settings: Mapping[str, Any]) -> None:
         options: dict[str, Any] = {"hot_reads": HOT_READS_PER_S_DEFAULT, **settings}
+        self._serves_functions = options.pop("functions", False)
         super().__init__(cluster, **options)
         self._untagged = Tags(tag_prefix, ())
-        self._paused_until_ms = 0
+        self._is_active = True
 
-    def _init_connections(self) -> None:
-        super()._init_connections()
-        self._thread = None  # a forked child that never reads a hot key needs no thread
-        self._nominations: dict[str, _Nomination] = {}
-        self._start_lock = threading.Lock()
+    def for_functions(self, client: Client) -> FunctionCopies | None:
+        """Return the ``near`` argument for a read-through cache that uses ``client``."""
+        kind = FunctionCopies if isinstance(client, Cluster) else AsyncFunctionCopies
+        return kind(self, client) if self._serves_functions else None
 
     def record_read(self, key: str, raw: object) -> None:
         """Count a server's reply to a GET, and nominate the value for a copy if its key is hot."""
-        check_fork()
-        if type(raw) is not bytes or not 0 < len(raw) <= COPY_BYTES_MAX or not self.is_hot(key):
-            return
-        now_ms, nominations = clock.monotonic_ms(), self._nominations
-        if key in nominations or len(nominations) >= NOMINATIONS_MAX or now_ms < self._paused_until_ms:
+        if type(raw) is not bytes or not 0 < len(raw) <= COPY_BYTES_MAX or not self._admits(key, raw):
             return
         entry, tags = None, self._untagged
         if raw[0] == MAGIC:
@@ -119,61 +97,68 @@ class SharedNearCache(NearCache):
             tags = tags_of(tags.prefix, entry)
         elif not raw.removeprefix(b"-").isdigit():
             return
-        if self._ensure_listener():
-            nomination = _Nomination(self._store.reserve([key, *tags.keys]), raw, entry, tags, now_ms)
-            if nominations.setdefault(key, nomination) is not nomination:
-                self._store.cancel_reservation(nomination.placeholder)
-            self._wake_listener()
 
-    def _ensure_listener(self) -> bool:
-        with self._start_lock:
-            if self._thread is None:
-                try:
-                    self._start_listener()
-                except RuntimeError as exc:
-                    self._thread, self._paused_until_ms = None, clock.monotonic_ms() + self._bound_ms
-                    log.warning("the near cache is inactive, because its thread cannot start: %s", exc)
-            return self._thread is not None
+        def decode(replies: Sequence[Any]) -> tuple[Callable[[], Any], None] | None:
+            current, *versions = (None if reply is None else encode(reply) for reply in replies)
+            if current != raw or (entry is not None and tags.encode_versions(versions) != entry.tags):
+                return None
+            plain = raw if entry is None else plain_header(entry.code) + entry.payload()
+            return (lambda: plain, None) if len(plain) <= COPY_BYTES_MAX else None
 
-    def _connect_to_candidates(self) -> None:
-        """Do nothing: with a low threshold, every key that was read would be a candidate."""
+        self.nominate(CLIENTS.current_client(self._cluster), key, [key, *tags.keys], decode)
 
-    def _run_pending(self) -> bool:
-        """Make only one copy, so that invalidations do not wait behind the nominations."""
-        nominations = self._nominations  # a fork replaces the attribute
-        key = next(iter(nominations.copy()), None)
-        if key is None:
-            return False
-        nomination, is_stored = nominations[key], False
+    def nominate(
+        self, client: Client, name: str, keys: Sequence[str], decode: Decode, variant: bytes = b""
+    ) -> None:
+        """Like :meth:`remember`, but make the copy in the background, and store it under ``name``."""
+
+        def decode_with_ttl(replies: Sequence[Any]) -> tuple[Callable[[], Any], int | None] | None:
+            *values, ttl_ms = replies
+            if (decoded := decode(values)) is None or ttl_ms == -1:
+                return decoded
+            # A server reports an expiry only when it deletes the key, which can be later. PTTL may round up.
+            return decoded[0], min(ttl_ms - 1, decoded[1] or ttl_ms)
+
+        if not self._store.is_reserved(name):
+            commands = [*(("GET", key) for key in keys), ("PTTL", keys[0])]
+            copy = PendingCopy(self._store.reserve([name, *keys], variant), commands, decode_with_ttl)
+            self._start_copy(client, copy, lambda: self._finish_copy(copy))
+
+
+class FunctionCopies:
+    """The `NearCache` interface for one read-through cache, whose copies get names of their own.
+
+    The backend's ``get`` and an alias with another serializer decode the same keys differently.
+    """
+
+    def __init__(self, near: SharedNearCache, client: Client) -> None:
+        self._near, self._client, self._prefix = near, client, f"\0{id(self)}:"
+        self.drop = drop_copies
+
+    def lookup(self, key: str, variant: bytes) -> Any:
+        """Return a function's result from its local copy, or `MISSING`."""
+        deserialize = self._near.lookup(self._prefix + key, variant)
         try:
-            if nomination.placeholder.valid and clock.monotonic_ms() >= self._paused_until_ms:
-                is_stored = self._copy(key, nomination)
-        except UnreadableValueError as exc:
-            log.info("not caching %s locally: %s", key, exc)
-        except ClusterError as exc:
-            log.info("not caching %s locally: %s", key, exc)
-            # If all callers are async, no other command updates this client's slot table.
-            probes = [read_request("EXISTS", one) for one in nomination.placeholder.keys]
-            self._cluster.run_each(probes, PROBE_BUDGET)
-            self._paused_until_ms = clock.monotonic_ms() + PAUSE_AFTER_FAILURE_MS
-        finally:
-            del nominations[key]
-            if not is_stored:
-                self._store.cancel_reservation(nomination.placeholder)
-        return bool(self._nominations)
+            return MISSING if deserialize is MISSING else deserialize()
+        except UnreadableValueError:  # the read from the server reports the error
+            return MISSING
 
-    def _copy(self, key: str, nomination: _Nomination) -> bool:
-        """Read a value again, with tracking, and store it if it is unchanged and valid."""
-        placeholder, raw, entry, tags, read_ms = nomination
-        plain = raw if entry is None else plain_header(entry.code) + entry.payload()
-        if len(plain) > COPY_BYTES_MAX:
-            return False
-        *replies, ttl_ms = self._read([*(("GET", one) for one in placeholder.keys), ("PTTL", key)])
-        current, *versions = (None if reply is None else encode(reply) for reply in replies)
-        # The caller's client may know of a failover that this one has missed, so their reads must agree.
-        if current != raw or (entry is not None and tags.encode_versions(versions) != entry.tags):
-            return False
-        # A server reports an expiry only when it deletes the key, which can be later. PTTL may round up.
-        until_ns = self._valid_until_ns(None if ttl_ms == -1 else ttl_ms - 1, read_ms)
-        self._store.put(placeholder, lambda: plain, until_ns, len(plain))
-        return True
+    def is_hot(self, key: str) -> bool:
+        """Count a read that went to a server, and return whether to copy the result."""
+        return self._near.is_hot(self._prefix + key)
+
+    def remember(self, keys: Sequence[str], decode: Decode, *, variant: bytes) -> Any:
+        """Nominate a result. Only :meth:`lookup` deserializes it, because that can run application code."""
+
+        def defer(replies: Sequence[Any]) -> tuple[Callable[[], Any], int | None] | None:
+            decoded = decode(replies)
+            return None if decoded is None else (lambda: decoded[0], decoded[1])
+
+        self._near.nominate(self._client, self._prefix + keys[0], keys, defer, variant)
+
+
+class AsyncFunctionCopies(FunctionCopies):
+    """The `AsyncNearCache` interface for one read-through cache."""
+
+    async def remember(self, keys: Sequence[str], decode: Decode, *, variant: bytes) -> None:
+        super().remember(keys, decode, variant=variant)

@@ -88,13 +88,6 @@ class HotKeys:
     def _read_count(self, key: str) -> int:
         return max(self._counts.get(key, 0), self._previous_counts.get(key, 0))
 
-    def candidates(self) -> list[str]:
-        """Return the keys that this process reads often enough to query their total read rate."""
-        if not self.reads:
-            return []
-        counted = {**self._previous_counts, **dict(list(self._counts.items()))}
-        return [key for key in counted if self.is_candidate(key)]
-
     def is_candidate(self, key: str) -> bool:
         """Return whether local reads of the key are frequent enough to justify querying its global rate."""
         return self._read_count(key) * CANDIDATE_THRESHOLD_DIVISOR > self.reads

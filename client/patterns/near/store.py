@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
@@ -15,8 +16,7 @@ MISSING: Final = object()
 """Sentinel for a miss, because None is a valid value."""
 RAW_VARIANT: Final = b"raw"
 """The variant of a copy that holds a key's content, rather than a decoded value."""
-BYTES_MAX: Final = 64 * 1_024 * 1_024
-"""The limit for the total size of the copies that are stored with a size."""
+BYTES_MAX_DEFAULT: Final = 64 * 1_024 * 1_024
 
 _IMMUTABLE_TYPES: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
@@ -33,7 +33,7 @@ class NearEntry:
         until_ns: The expiry time on the monotonic clock.
         valid: False once any of the keys has changed since the read started.
         used: The reference bit: whether the copy has been read since eviction last considered it.
-        size_bytes: The copy's share of `BYTES_MAX`.
+        size_bytes: The size that counts towards the store's limit.
     """
 
     keys: Sequence[str]
@@ -51,9 +51,11 @@ class NearStore:
 
     Args:
         size_max: The maximum number of copies.
+        bytes_max: The maximum total size of the copies.
     """
 
-    def __init__(self, size_max: int) -> None:
+    def __init__(self, size_max: int, bytes_max: int = BYTES_MAX_DEFAULT) -> None:
+        self.bytes_max: Final = bytes_max
         self._size_max: Final = size_max
         self._init_tables()
         track_forks(self)
@@ -91,6 +93,10 @@ class NearStore:
         entry = self._entries.get(key)
         return entry is not None and entry.used and entry.until_ns > since_ns
 
+    def is_reserved(self, key: str) -> bool:
+        """Return whether an unfilled placeholder depends on ``key``."""
+        return any(not entry.until_ns for entry in list(self._by_key.get(key, ())))
+
     def reserve(self, keys: Sequence[str], variant: bytes = b"") -> NearEntry:
         """Register a placeholder before reading ``keys``, so that invalidations during the read are not
         missed.
@@ -103,22 +109,23 @@ class NearStore:
         return entry
 
     def put(self, entry: NearEntry, factory: Callable[[], Any], until_ns: int, size_bytes: int = 0) -> None:
-        """Fill a placeholder, unless it has been invalidated since it was registered."""
+        """Fill a placeholder, unless it has been invalidated or the copy alone exceeds ``bytes_max``."""
         value = factory()
         if type(value) in _IMMUTABLE_TYPES:
             entry.value = value
+            size_bytes = max(size_bytes, sys.getsizeof(value))  # the stored form may be compressed
         else:
             entry.factory = factory
         entry.until_ns = until_ns
         with self._lock:
-            if not entry.valid:
+            if not entry.valid or size_bytes > self.bytes_max:
                 return
             key = entry.keys[0]
             previous = self._entries.pop(key, None)
             if previous is not None:
                 self._unregister(previous)
             while self._entries and (
-                len(self._entries) >= self._size_max or self._size_bytes + size_bytes > BYTES_MAX
+                len(self._entries) >= self._size_max or self._size_bytes + size_bytes > self.bytes_max
             ):
                 self._evict_one()
             if entry.valid:
@@ -127,9 +134,10 @@ class NearStore:
                 self._entries[key] = entry
 
     def cancel_reservation(self, entry: NearEntry) -> None:
-        """Remove a placeholder that will not be filled."""
+        """Remove a placeholder unless it has been filled."""
         with self._lock:
-            self._unregister(entry)
+            if self._entries.get(entry.keys[0]) is not entry:
+                self._unregister(entry)
 
     def drop(self, keys: Iterable[str]) -> None:
         """Invalidate the copies that depend on any of ``keys``."""

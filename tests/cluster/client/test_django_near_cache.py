@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -24,9 +25,11 @@ from support.waiting import wait_until
 
 from pycluster.client import Cluster
 from pycluster.client.errors import ConnectionLostError, UsageError
+from pycluster.client.patterns import AsyncCache, Cache
 from pycluster.client.patterns.django import ClusterCache, near
 from pycluster.client.patterns.django import cache as cache_module
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.near.tracking import TrackingConnection
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -43,7 +46,7 @@ def stop_listeners() -> Iterator[None]:
 @pytest.fixture
 def no_invalidations(monkeypatch: pytest.MonkeyPatch) -> None:
     """Discard the servers' messages, which would hide a copy that the process itself must drop."""
-    monkeypatch.setattr(near.SharedNearCache, "_handle_push", lambda *_: None)
+    monkeypatch.setattr(TrackingConnection, "_handle_push", lambda *_: None)
 
 
 @pytest.fixture
@@ -116,16 +119,16 @@ def test_process_reads_a_write_by_another_thread_and_alias(pycluster_cluster, ca
 
 @pytest.mark.usefixtures("no_invalidations")
 def test_write_during_the_tracked_read_discards_the_copy(cache, monkeypatch):
-    def read_then_write(commands):
-        replies = read(commands)
+    def write_then_finish(copy):
         cache.set("racing", "new")
-        return replies
+        finish(copy)
+        finished.set()
 
-    read = cache.near_cache._read
-    monkeypatch.setattr(cache.near_cache, "_read", read_then_write)
+    finish, finished = cache.near_cache._finish_copy, threading.Event()
+    monkeypatch.setattr(cache.near_cache, "_finish_copy", write_then_finish)
     cache.set("racing", "old")
     assert cache.get("racing") == "old"
-    wait_until(lambda: not cache.near_cache._nominations, "the tracked read")
+    wait_until(finished.is_set, "the tracked read")
     assert cache.get("racing") == "new"
 
 
@@ -182,7 +185,8 @@ def test_large_values_and_results_of_cached_functions_are_not_copied(cache):
     cache.set_many({"large": "x" * near.COPY_BYTES_MAX, "small": 1})
     cache.cached(60, key="result")(lambda: 1)()
     assert len(cache.get_many(["large", "result", "absent"])) == 2
-    warm(cache, "small")  # copies are made in order
+    warm(cache, "small")
+    wait_until(lambda: not cache.near_cache._store.is_reserved(":1:large"), "the tracked read")
     assert len(cache.near_cache) == 1
 
 
@@ -205,7 +209,7 @@ def test_worker_forked_after_preloading_has_its_own_copies_and_invalidations(for
 
     cache.set("preloaded", 1)
     warm(cache, "preloaded")
-    with cache.near_cache._start_lock:
+    with cache.near_cache._lock:
         run_in_child(fork, work)
     wait_until(lambda: cache.get("preloaded") == 2, "the invalidation in the parent")
 
@@ -237,6 +241,74 @@ def test_asgi_requests_share_copies_and_read_their_writes(pycluster_cluster, cac
         assert [loop.run(request(method)) for method in ("GET", "POST", "GET")] == [b"1", b"11", b"11"]
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("change", ["tag", "key", "clear", "remote tag", "remote key"])
+def test_cached_function_is_served_locally_until_invalidated(pycluster_cluster, request, change, is_async):
+    def load():
+        return [next(loads)]
+
+    async def load_async():
+        return load()
+
+    def call():
+        return loop.run(function()) if is_async else function()
+
+    if not change.startswith("remote"):
+        request.getfixturevalue("no_invalidations")
+    cache = backend(pycluster_cluster.url, near_cache={**EVERY_KEY, "functions": True})
+    key, loads = f"function:{change.replace(' ', '-')}:{is_async}", iter(range(9))
+    function = cache.cached(600, key=key, tags=[key], early=0)(load_async if is_async else load)
+    with asyncio.Runner() as loop:
+        wait_until(lambda: call() == [0] and len(cache.near_cache) == 1, "a local copy")
+        with mock.patch.object(AsyncCache if is_async else Cache, "_fetch_remote") as fetch:
+            call().append(1)
+            assert (call(), fetch.call_count) == ([0], 0)
+        assert cache.get(key) == [0]
+        if change.startswith("remote"):
+            cache._client.delete(f":tag:{key}" if change == "remote tag" else f":1:{key}")
+            wait_until(lambda: len(cache.near_cache) == 0, "the invalidation")
+        else:
+            {"tag": partial(cache.invalidate, key), "key": function.invalidate, "clear": cache.clear}[
+                change
+            ]()
+        assert call() == [1]
+
+
+@pytest.mark.usefixtures("no_invalidations")
+def test_copy_of_a_function_result_expires_when_the_result_becomes_stale(pycluster_cluster):
+    cache = backend(pycluster_cluster.url, near_cache={**EVERY_KEY, "functions": True})
+    function = cache.cached(100, key="fresh", stale=500)(lambda: 1)
+    wait_until(lambda: function() == len(cache.near_cache), "a local copy")
+    (copy,) = cache.near_cache._store._entries.values()
+    assert copy.until_ns <= time.monotonic_ns() + 100 * 10**9
+
+
+def test_hung_node_delays_neither_copies_nor_invalidations_of_other_shards():
+    def is_copied(cache, value):
+        return cache.get(healthy) == value and has_copy(cache, healthy)
+
+    settings = {"cluster-node-timeout": "600000"}  # the supervisor must not restart the hung node
+    with LocalCluster(nodes=2, replicas=0, settings=settings) as cluster, Cluster(*cluster.address) as other:
+        hung, healthy = {other.primary_of(f":1:{key}"): key for key in "abcdefgh"}.values()
+        info = other.execute("INFO", "server", node=other.primary_of(f":1:{hung}"))
+        pid = int(info.partition(b"process_id:")[2].split()[0])
+        connected, connecting = caches = [
+            backend(cluster.url, timeout_s=seconds, connect_timeout_s=seconds) for seconds in (600, 601)
+        ]
+        connected.set_many({hung: 1, healthy: 1})
+        for cache, key in (connected, hung), (connected, healthy), (connecting, healthy):
+            warm(cache, key)
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            for cache in caches:
+                cache.near_cache.record_read(f":1:{hung}", b"1")
+            for value, cache in enumerate(caches * 2, start=2):
+                other.set(f":1:{healthy}", value)
+                wait_until(partial(is_copied, cache, value), "a copy of the new value")
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+
 def test_copy_of_a_hung_primary_expires_at_the_bound_and_async_callers_get_copies_after_the_failover():
     with LocalCluster(nodes=2, replicas=1) as cluster, Cluster(*cluster.address) as other:
         cache = backend(cluster.url, near_cache={"hot_reads": 0, "bound": 1})
@@ -262,7 +334,19 @@ def test_copy_of_a_hung_primary_expires_at_the_bound_and_async_callers_get_copie
                 wait_until(partial(is_copied, price), "a copy from the new primary")
 
 
-@pytest.mark.parametrize("option", ["yes", 5, {"ttl": 1}, {"size": 0}, {"size": "1"}, {"bound": None}])
+@pytest.mark.parametrize(
+    "option",
+    [
+        "yes",
+        5,
+        {"ttl": 1},
+        {"size": 0},
+        {"size": "1"},
+        {"bound": None},
+        {"bytes_max": 0},
+        {"functions": "no"},
+    ],
+)
 def test_invalid_option_is_rejected(pycluster_cluster, option):
     with pytest.raises(UsageError, match=r"near_cache|size|bound"):
         backend(pycluster_cluster.url, near_cache=option)

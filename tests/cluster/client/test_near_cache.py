@@ -13,6 +13,7 @@ from pycluster.client import AsyncCluster, Cluster, key_slot
 from pycluster.client.options import Settings
 from pycluster.client.patterns import AsyncCache, AsyncNearCache, Cache, NearCache
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.near.tracking import TrackingConnection
 
 BACKENDS = ("trio", "asyncio")
 
@@ -113,11 +114,13 @@ def test_entries_expire_if_the_server_refuses_tracking() -> None:
             wait_until(lambda: near.get("untold") == b"2", "the near-cache entry to expire")
 
 
-def test_entries_expire_if_a_responsive_server_sends_no_invalidation(address: tuple[str, int]) -> None:
+def test_entries_expire_if_a_responsive_server_sends_no_invalidation(
+    address: tuple[str, int], monkeypatch: pytest.MonkeyPatch
+) -> None:
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:
         cluster.set("unreported", 1)
         wait_until(lambda: near.get("unreported") == near.lookup("unreported"), "a near-cache entry")
-        near._handle_push = lambda message: None  # type: ignore[method-assign]
+        monkeypatch.setattr(TrackingConnection, "_handle_push", lambda *_: None)
         cluster.set("unreported", 2)
         wait_until(lambda: near.get("unreported") == b"2", "the near-cache entry to expire")
 
@@ -129,6 +132,29 @@ def test_raw_and_decoded_copies_of_a_key_are_not_confused(address: tuple[str, in
         for _ in range(2):
             assert cache.get_or_load("both", lambda: [1], 60) == [1]
             assert near.get("both") == cluster.get("both")
+
+
+def test_copies_are_limited_in_bytes(address: tuple[str, int]) -> None:
+    with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=600, bytes_max=35_000) as near:
+        for number, size_bytes in enumerate([10_000] * 5 + [40_000]):
+            cluster.set(f"sized:{number}", bytes(size_bytes))
+            assert near.get(f"sized:{number}") == bytes(size_bytes)
+        Cache(cluster, near=near).get_or_load("sized:compressed", lambda: "x" * 100_000, 60)
+        assert [number for number in range(6) if near.lookup(f"sized:{number}") is not MISSING] == [2, 3, 4]
+        assert len(near) == 3
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_invalidations_arrive_while_the_event_loop_is_blocked(address: tuple[str, int], backend: str) -> None:
+    async def main() -> None:
+        async with AsyncCluster(*address) as cluster, AsyncNearCache(cluster, hot_reads=0, bound=600) as near:
+            await cluster.set("blocked", 1)
+            assert await near.get("blocked") == near.lookup("blocked")
+            other.set("blocked", 2)
+            wait_until(lambda: near.lookup("blocked") is MISSING, "the invalidation")
+
+    with Cluster(*address) as other:
+        anyio.run(main, backend=backend)
 
 
 def test_only_hot_keys_are_cached_locally(address: tuple[str, int]) -> None:

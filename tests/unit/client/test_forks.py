@@ -18,10 +18,10 @@ RESET_LOCKS = {
     "forks.py",
     "patterns/database/installation.py",
     "patterns/django/clients.py",
-    "patterns/django/near.py",
     "patterns/freshness/commits.py",
-    "patterns/near/near_cache.py",
+    "patterns/near/state.py",
     "patterns/near/store.py",
+    "patterns/near/tracking.py",
     "patterns/steps/blocking_driver.py",
     "patterns/steps/renewer.py",
 }

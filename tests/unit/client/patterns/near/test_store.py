@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pycluster.client.patterns.near.hot_keys import COUNTED_KEYS_MAX, REPORT_TTL_MS, REPORTS_MAX, HotKeys
-from pycluster.client.patterns.near.store import BYTES_MAX, MISSING, NearStore
+from pycluster.client.patterns.near.store import MISSING, NearStore
 
 
 def store_with(size: int, *keys: str) -> NearStore:
@@ -132,11 +132,12 @@ def test_hot_key_candidates_need_repeated_recent_reads() -> None:
     for _ in range(11):
         hot.record_read("often", 0)
     hot.record_read("once", 0)
-    assert hot.candidates() == ["often"]
+    assert hot.is_candidate("often")
+    assert not hot.is_candidate("once")
     hot.record_read("once", 1_500)
-    assert hot.candidates() == ["often"]
+    assert hot.is_candidate("often")
     hot.record_read("once", 9_000)
-    assert hot.candidates() == []
+    assert not hot.is_candidate("often")
 
 
 def test_server_reports_use_bounded_memory() -> None:
@@ -149,10 +150,10 @@ def test_server_reports_use_bounded_memory() -> None:
 
 
 def test_total_size_of_the_copies_is_bounded() -> None:
-    store = NearStore(100)
+    store = NearStore(100, 4_000)
     for _ in range(2):
         for key in "abcdeff":
-            store.put(store.reserve([key]), bytes, 500, BYTES_MAX // 4)
+            store.put(store.reserve([key]), bytes, 500, 1_000)
         assert [key for key in "abcdef" if get(store, key, 0) is not MISSING] == list("cdef")
         store.clear()
 
