@@ -21,22 +21,14 @@ from pycluster.client.executors.async_observed import make_async_executor
 from pycluster.client.forks import defer_forks
 from pycluster.client.identity import PicklableClient
 from pycluster.client.locks.async_plain_lock import AsyncPlainLock
-from pycluster.client.options import ReadFrom, Settings
+from pycluster.client.options import Settings
 from pycluster.client.pipelines.async_pipeline import AsyncPipeline
 from pycluster.client.pipelines.async_transaction import AsyncTransaction
 from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.fan_out import FanOut
-from pycluster.client.protocol.request import (
-    BroadcastRequest,
-    KeyReads,
-    Operation,
-    OperationRunner,
-    Part,
-    Request,
-    V,
-)
+from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
@@ -402,28 +394,27 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         return self._executor.current_router().node_for(key, None)
 
     async def run_each(self, requests: Sequence[Request[Any]], hurry: RetryBudget | None = None) -> list[Any]:
-        """Send a few retryable commands concurrently, with no ordering guarantee, and return their replies.
+        """Send any number of non-blocking commands to all nodes in parallel, and return their results.
 
-        Errors are returned in place of replies. This is cheaper than a pipeline for a few commands, but more
-        expensive for many.
+        Errors are returned in place of results. The commands of a slot run in order. A long sequence is sent
+        in chunks, each of which has the full timeout.
         """
         timeout_ms, retries_max = self.options.timeout_ms, None
         if hurry is not None:
-            timeout_ms, retries_max = min(timeout_ms, hurry.limit_ms), hurry.retries_max
-        return await self._executor.call_each(requests, timeout_ms, retries_max)
-
-    async def _read_keys(self, reads: KeyReads, timeout_s: float | None) -> list[Any]:
-        """Run ``reads`` as a pipeline without an object per command. Errors are returned as replies."""
-        options = self.options
-        fan_out = FanOut.from_key_reads(
-            reads,
-            decodes=options.decode_responses,
-            reads_from_replicas=options.read_from is not ReadFrom.PRIMARY,
-        )
-        batch = await self._executor.new_batch(options.limit_ms(timeout_s))
-        replies = batch.add_fan_out(fan_out)
-        await self._executor.run_pipeline(batch)
-        return replies()
+            timeout_ms = hurry.limit_ms if hurry.limit_ms < timeout_ms else timeout_ms
+            retries_max = hurry.retries_max
+        results: list[Any] = []
+        count = len(requests)
+        while (start := len(results)) < count:
+            chunk = FanOut.from_chunk(requests, start, self.options)
+            try:
+                replies = await self._executor.call_all(chunk, timeout_ms, retries_max)
+            except ClusterError as exc:
+                return results + [exc] * (count - start)
+            for at in chunk.decoded:
+                replies[at] = merge_replies(chunk.request_at(at), (), [replies[at]])
+            results += replies
+        return results
 
     def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> Awaitable[R]:
         """Execute an operation and return its result. All typed command methods go through this method.

@@ -48,10 +48,10 @@ class AsyncioMultiplexer(Multiplexer):
         self.submit(call)
         return self.wait_reply(call)
 
-    def submit(self, call: Call, has_more: bool = False) -> None:
+    def submit(self, call: Call) -> None:
         call.waiter = self._loop.create_future()
         self._enqueue(call)
-        if self._sending or has_more:
+        if self._sending:
             return
         if self._in_flight:
             # Commands are in flight, so more may be queued in this loop iteration. Batch them in one write.

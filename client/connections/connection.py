@@ -49,10 +49,11 @@ class Connection(Channel):
     command's latency.
 
     Attributes:
-        direct_descriptor: The socket's descriptor if the accelerator may use it directly, or else -1.
+        raw_io: What the accelerator needs to send and receive: the descriptor, the parser's ``has_data`` and
+            the TLS socket, if any. None unless the socket is open and in blocking mode.
     """
 
-    __slots__ = ("_blocking_recv", "_recv_timeout_ms", "direct_descriptor")
+    __slots__ = ("_blocking_recv", "_recv_timeout_ms", "raw_io")
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
@@ -61,8 +62,8 @@ class Connection(Channel):
             accelerator.load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
         )
         self._blocking_recv = recv if recv is None or sock is self.raw_socket else partial(_recv_tls, recv)
-        is_direct = recv is not None and sock is self.raw_socket and options.timeout_ms >= RECV_TIMEOUT_MS
-        self.direct_descriptor = sock.fileno() if is_direct else -1
+        tls = None if sock is self.raw_socket else sock
+        self.raw_io = None if recv is None else (sock.fileno(), self._parser.has_data, tls)
         if recv is None:
             self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
@@ -126,7 +127,7 @@ class Connection(Channel):
         return connection
 
     def close(self) -> None:
-        self.direct_descriptor = -1  # another file may get the same number
+        self.raw_io = None  # another file may get the same descriptor
         super().close()
 
     def _handshake(self, options: ClientOptions, timer: ConnectTimer) -> None:
@@ -159,13 +160,6 @@ class Connection(Channel):
             self._write_remaining(payload, sent, deadline_ms)
         if deadline_ms - now_ms >= self._recv_timeout_ms:
             self.receive(self._blocking_recv)  # SO_RCVTIMEO expires no later than the deadline
-        reply = self.next_reply(binary)
-        return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
-
-    def read_expected(self, binary: bool, deadline_ms: int) -> Any:
-        """Like :meth:`read`, but cheaper for the first reply after a write."""
-        if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms:
-            self.receive(self._blocking_recv)
         reply = self.next_reply(binary)
         return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
 
@@ -229,7 +223,7 @@ class Connection(Channel):
 
         Raises the same errors as :meth:`call`, leaving earlier replies in the list.
         """
-        if self.next_replies(binary, replies):
+        if (replies or self._parser.has_data()) and self.next_replies(binary, replies):
             return
         if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms:
             self.receive(self._blocking_recv)  # polling first would double the cost of waiting

@@ -55,15 +55,20 @@ class PoolEntries(Generic[C]):
     Args:
         count: The number of entries.
         on_free: Called when an entry becomes free.
+
+    Attributes:
+        take: Removes and returns the most recently used free entry. Raises IndexError if there is none.
+        put: Frees an entry with a reusable connection, without calling ``on_free``.
     """
 
-    __slots__ = ("__weakref__", "_free", "_on_free")
+    __slots__ = ("__weakref__", "_free", "_on_free", "put", "take")
 
     def __init__(self, count: int, on_free: Callable[[], None]) -> None:
         self._on_free: Final = on_free
         # Entries with an open connection are on the right, empty entries on the left.
         self._free: deque[PoolEntry[C]] = deque()
         self._free.extend(PoolEntry(weakref.ref(self)) for _ in range(count))
+        self.take, self.put = self._free.pop, self._free.append
 
     def try_acquire(self, borrowed: list[PoolEntry[C]]) -> bool:
         """Move a free entry to ``borrowed``. Return False if none is free."""

@@ -123,11 +123,8 @@ class Multiplexer(ABC):
         """
 
     @abstractmethod
-    def submit(self, call: Call, has_more: bool = False) -> None:
-        """Start sending ``call`` without blocking. Follow up with :meth:`wait_reply` or :meth:`cancel`.
-
-        With ``has_more``, the caller submits another call at once, and both are sent in one write.
-        """
+    def submit(self, call: Call) -> None:
+        """Start sending ``call`` without blocking. Follow up with :meth:`wait_reply` or :meth:`cancel`."""
 
     @abstractmethod
     def wait_reply(self, call: Call) -> Awaitable[Any]:

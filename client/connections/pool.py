@@ -23,7 +23,13 @@ Borrowed = list[PoolEntry[Connection]]
 
 
 class ConnectionPool:
-    """A thread-safe LIFO pool of at most ``pool_size_max`` connections."""
+    """A thread-safe LIFO pool of at most ``pool_size_max`` connections.
+
+    Attributes:
+        take_entry: ``PoolEntries.take``, with which the accelerator borrows without running Python code.
+        return_entry: ``PoolEntries.put``. Check ``needs_notification`` afterwards.
+        needs_notification: Whether :meth:`notify_returned` must follow ``return_entry``.
+    """
 
     def __init__(self, address: Address, options: ClientOptions) -> None:
         self.address = address
@@ -32,8 +38,8 @@ class ConnectionPool:
         self._entries: PoolEntries[Connection] = PoolEntries(options.pool_size_max, self._freed.set)
         self._closed = False
         self._broken = False  # a connection has failed since the last connect
-        # With these and `_closed`, `accelerator.send_direct` borrows entries without running Python code.
-        self.free_entries, self.needs_wakeup = self._entries._free, self._freed._gate.locked
+        self.take_entry, self.return_entry = self._entries.take, self._entries.put
+        self.needs_notification = False
 
     def acquire(self, borrowed: Borrowed, *, now_ms: int, deadline_ms: int) -> Connection:
         """Check out a connection for exclusive use.
@@ -66,18 +72,11 @@ class ConnectionPool:
         connection.used_at_ms = now_ms
         return connection
 
-    def try_acquire(self, borrowed: Borrowed, now_ms: int) -> Connection | None:
-        """Like :meth:`acquire`, but return None instead of waiting or connecting."""
-        if not self._entries.try_acquire(borrowed):
-            return None
-        connection = borrowed[0].connection
-        if connection is None or not (
-            now_ms - connection.used_at_ms <= IDLE_CHECK_AFTER_MS or connection.is_usable()
-        ):
-            self.release(borrowed)
-            return None
-        connection.used_at_ms = now_ms
-        return connection
+    def notify_returned(self) -> None:
+        """Wake a thread that waits for an entry, and close the idle connections if the pool is closed."""
+        self._freed.set()
+        if self._closed:
+            self._entries.close_idle_connections()
 
     def call_many(
         self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]], timeout_ms: int | None = None
@@ -99,6 +98,7 @@ class ConnectionPool:
         return connection.call_many(commands, deadline_ms - clock.monotonic_ms())
 
     def _wait(self, borrowed: Borrowed, deadline_ms: int) -> None:
+        self.needs_notification = True
         try:
             while not self._entries.try_acquire(borrowed):
                 if not self._freed.wait((deadline_ms - clock.monotonic_ms()) / 1_000):
@@ -126,7 +126,7 @@ class ConnectionPool:
 
     def close(self) -> None:
         """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
-        self._closed = True
+        self._closed = self.needs_notification = True
         self._entries.close_idle_connections()
         self._freed.set()
 

@@ -158,6 +158,11 @@ class TlsSocket:
         A record is counted only once all of its ciphertext has been sent. Until then, the caller must pass
         the same bytes again.
         """
+        if not self._pending_plaintext_bytes and not self._unsent and 0 < len(payload) <= RECORD_BYTES:
+            count = self._tls.write(payload)
+            if self._flush():
+                return count
+            self._pending_plaintext_bytes = count
         sent = 0
         view = memoryview(payload)
         while self._flush():
@@ -182,6 +187,8 @@ class TlsSocket:
         try:
             while chunk := self._tls.read(RECORD_BYTES):
                 chunks.append(chunk)
+                if not self._incoming.pending:
+                    break  # each read returns a complete record, and an exception costs more than decrypting
         except ssl.SSLWantReadError:
             if not chunks and not self._incoming.eof:
                 raise BlockingIOError from None

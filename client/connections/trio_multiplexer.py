@@ -47,10 +47,10 @@ class TrioMultiplexer(Multiplexer):
         self._enqueue(call)
         return await self.wait_reply(call)
 
-    def submit(self, call: Call, has_more: bool = False) -> None:
+    def submit(self, call: Call) -> None:
         call.waiter = _Waiter()
         self._enqueue(call)
-        if not (self._sending or has_more):
+        if not self._sending:
             self._send()
 
     async def wait_reply(self, call: Call) -> Any:

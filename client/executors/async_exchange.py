@@ -12,6 +12,7 @@ from pycluster.client.connections.async_pool import AsyncBorrowed
 from pycluster.client.connections.async_readiness import unwrap_exception_group
 from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Multiplexer
+from pycluster.client.connections.multiplexers import Multiplexers
 from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
 from pycluster.client.protocol.resp import INCOMPLETE
@@ -40,8 +41,8 @@ class AsyncRoundTrip(Call):
 
     is_batch = True
 
-    def __init__(self, share: NodeBatch, *, retry_lost_writes: bool) -> None:
-        super().__init__(b"".join(share.payloads), binary=False, repeatable=retry_lost_writes)
+    def __init__(self, share: NodeBatch, retry_lost_writes: bool, limit_ms: int = 0) -> None:
+        Call.__init__(self, b"".join(share.payloads), False, retry_lost_writes, limit_ms)
         self.share = share
         self.replies: list[Any] = []
         self.error: ClusterError | None = None
@@ -60,61 +61,60 @@ class AsyncRoundTrip(Call):
 
 
 async def run_round_trips(
-    trips: Sequence[AsyncRoundTrip], connections: AsyncConnections, *, deadline_ms: int
+    trips: Sequence[AsyncRoundTrip], connections: AsyncConnections, shared: Multiplexers, *, deadline_ms: int
 ) -> None:
     """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not
-    raised.
+    raised. Small round trips use the ``shared`` connections.
     """
     remaining_ms, default_timeout_ms = deadline_ms - now_ms(), connections.options.timeout_ms
     multiplexed = remaining_ms <= default_timeout_ms and all(trip.can_multiplex for trip in trips)
-    multiplexers = (
-        connections.batch_multiplexers.get_all(trip.share.address for trip in trips) if multiplexed else None
-    )
+    multiplexers = shared.get_all(trip.share.address for trip in trips) if multiplexed else None
     if multiplexers is not None and remaining_ms >= default_timeout_ms - DEADLINE_SLACK_MS:
         # The connections enforce the timeout themselves, and a cancel scope costs as much as twenty commands.
-        return await _request_all(trips, multiplexers)
+        return await request_all(trips, multiplexers)
     with anyio.CancelScope(deadline=deadline_ms / 1_000):
         if multiplexers is not None:
-            await _request_all(trips, multiplexers)
+            await request_all(trips, multiplexers)
         elif len(trips) == 1:
-            await _run_trip(trips[0], connections, multiplexed)
+            await _run_trip(trips[0], connections, shared if multiplexed else None)
         else:
             with unwrap_exception_group():
                 async with anyio.create_task_group() as group:
                     for trip in trips:
-                        group.start_soon(_run_trip, trip, connections, multiplexed)
+                        group.start_soon(_run_trip, trip, connections, shared if multiplexed else None)
     for trip in trips:
         if not trip.is_done():
             trip.error = timeout_error(trip.share.address, was_sent=trip.was_sent)
             if multiplexed:
-                connections.batch_multiplexers.force_reconnect(trip.share.address)
+                shared.force_reconnect(trip.share.address)
 
 
-async def _request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Multiplexer]) -> None:
+async def request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Multiplexer]) -> None:
     """Send to all nodes before waiting for the first reply, which is cheaper than one task per node."""
     submitted: list[tuple[Multiplexer, AsyncRoundTrip]] = []
-    finished = 0
     try:
         for multiplexer, trip in zip(multiplexers, trips, strict=True):
             multiplexer.submit(trip)
             submitted.append((multiplexer, trip))
-        for multiplexer, trip in submitted:
+        # Once the last node has replied, the earlier nodes usually have too, so the task suspends once.
+        while submitted:
+            multiplexer, trip = submitted[-1]
             try:
                 await multiplexer.wait_reply(trip)
             except ClusterError as exc:
                 trip.error = exc
-            finished += 1
+            submitted.pop()
     finally:
-        for multiplexer, trip in submitted[finished:]:
+        for multiplexer, trip in submitted:
             multiplexer.cancel(trip)
 
 
-async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, multiplexed: bool) -> None:
+async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, shared: Multiplexers | None) -> None:
     """Run one round trip, opening a connection if necessary."""
     address = trip.share.address
     try:
-        if multiplexed:
-            await connections.request_multiplexed(connections.batch_multiplexers, address, trip)
+        if shared is not None:
+            await connections.request_multiplexed(shared, address, trip)
             return
         pool = connections.pool_of(address)
         borrowed: AsyncBorrowed = []

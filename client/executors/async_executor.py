@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Final
 
@@ -12,7 +12,6 @@ import anyio
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
-from pycluster.client.connections.async_readiness import unwrap_exception_group
 from pycluster.client.connections.event_loop import (
     import_anyio_backends,
     make_loop_check,
@@ -24,35 +23,35 @@ from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Call, Mu
 from pycluster.client.errors import (
     ClosedError,
     ClusterError,
-    ConnectionFailedError,
-    ConnectionLostError,
     DeadlineExceededError,
-    NoAckError,
     NoNodeReachableError,
     ResponseError,
     UsageError,
 )
 from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
-from pycluster.client.executors.async_exchange import AsyncRoundTrip, run_round_trips
+from pycluster.client.executors.async_exchange import AsyncRoundTrip, request_all, run_round_trips
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
-from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import PackedRead, Part, Request
-from pycluster.client.protocol.resp import UNANSWERED, Argument
+from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.fan_out import FanOut
+from pycluster.client.protocol.request import Part, Request
+from pycluster.client.protocol.resp import Argument
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch import Batch
-from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.redirects import attempt_deadline_ms, error_after_ambiguous_write
+from pycluster.client.routing.batch_items import Attempt, FanOutNodeBatch, NodeAttempt
+from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
+from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
 
-_RETRIED_ERRORS: Final = (ResponseError, ConnectionFailedError, ConnectionLostError)
+SMALL_FAN_OUT_MAX: Final = 64
+"""Up to this number, the commands of one call share the connections and system calls of single commands."""
 
 
 class AsyncExecutor:
-    """Executes requests: a single command directly, several as a :class:`Batch`.
+    """Executes requests: a first attempt, and then any retries as a :class:`Batch`.
 
     The executor is bound to the event loop that uses it. It resets its connections when used from a new event
     loop or in a forked child.
@@ -236,106 +235,55 @@ class AsyncExecutor:
             Attempt(request, session, error, address), timeout_ms, deadline_ms, retries_max
         )
 
-    async def call_each(
-        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
-    ) -> list[Any]:
-        """Execute a few retryable commands in any order and return their replies, including errors.
+    async def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
+        """Like :meth:`call`, for several commands. Returns their replies, including errors.
 
-        All commands are sent before the first reply is awaited, which is cheaper than a batch or one task per
-        command.
+        Raises the same errors as :meth:`ensure_slots_loaded`.
         """
-        limit_ms = 0 if retries_max is None else timeout_ms
-        replies: list[Any] = [UNANSWERED] * len(requests)
-        if (plan := self._plan_calls(requests, limit_ms)) is None:
-            await self._call_in_tasks(requests, replies, range(len(requests)), timeout_ms, retries_max)
-            return replies
-        calls, multiplexers = plan
-        submitted: list[tuple[int, Multiplexer, Call]] = []
-        has_failed = False
+        deadline_ms = now_ms() + timeout_ms
+        if not (self._is_current_loop() and self.router.slots.loaded):
+            await self.ensure_slots_loaded(deadline_ms)
+        session = add_tokens(fan_out, self.options)
         try:
-            for position, multiplexer in enumerate(multiplexers):
-                multiplexer.submit(calls[position], multiplexer in multiplexers[position + 1 :])
-                submitted.append((position, multiplexer, calls[position]))
-            # Once the last reply has arrived, the earlier ones usually have too, so the task suspends once.
-            while submitted:
-                position, multiplexer, call = submitted[-1]
-                try:
-                    replies[position] = reply = await multiplexer.wait_reply(call)
-                    has_failed = has_failed or isinstance(reply, ResponseError)
-                except ClusterError as exc:
-                    replies[position], has_failed = exc, True
-                    if isinstance(exc, (ConnectionFailedError, ConnectionLostError)):
-                        self._drop_connections(exc.address)
-                submitted.pop()
-        finally:
-            for _, multiplexer, call in submitted:
-                multiplexer.cancel(call)
-        if has_failed:
-            start_ms = min((call.sent_ms for call in calls if call.was_sent), default=now_ms())
-            failed = [at for at, reply in enumerate(replies) if isinstance(reply, _RETRIED_ERRORS)]
-            remaining_ms = max(1, start_ms + timeout_ms - now_ms())
-            await self._call_in_tasks(requests, replies, failed, remaining_ms, retries_max)
-        return replies
-
-    def _plan_calls(
-        self, requests: Sequence[Request[Any]], limit_ms: int
-    ) -> tuple[list[Call], list[Multiplexer]] | None:
-        """Return each request's call and multiplexed connection, or None unless all can be sent at once."""
-        if not self._is_current_loop():
-            return None
-        calls: list[Call] = []
-        multiplexers: list[Multiplexer] = []
-        router = self.router
-        for request in requests:
-            if type(request) is PackedRead:
-                payload, address = request.payload, router.slots.primary(request.slot)
-            elif request.is_repeatable_without_token(self.options.tokens.covers_overwrites):
-                payload, address = accelerator.pack_command(request.args), router.address_for_request(request)
-            else:
-                return None
-            if (
-                address is None
-                or address in router.refresh.unresponsive
-                or request.block_ms
-                or len(payload) > PAYLOAD_BYTES_MAX
-                or (multiplexer := self.connections.multiplexers.get(address)) is None
+            if not (
+                failed := await self._send_all(fan_out, 0 if retries_max is None else timeout_ms, deadline_ms)
             ):
-                return None
-            calls.append(Call(payload, request.binary, True, limit_ms))
-            multiplexers.append(multiplexer)
-        return calls, multiplexers
+                return fan_out.replies
+            batch = Batch(self.router, deadline_ms, retries_max)
+            replies = batch.add_fan_out(fan_out)
+            batch.handle_first_attempt(session, failed, now_ms=now_ms())
+            await self.run_batch(batch)
+            return replies()
+        finally:
+            if session is not None:
+                self.options.tokens.release(session)
 
-    async def _call_in_tasks(
-        self,
-        requests: Sequence[Request[Any]],
-        replies: list[Any],
-        positions: Iterable[int],
-        timeout_ms: int,
-        retries_max: int | None,
-    ) -> None:
-        """Execute the commands at ``positions`` concurrently, and replace their entries in ``replies``."""
-
-        async def execute(at: int) -> None:
-            replies[at] = await self._call_again(requests[at], replies[at], timeout_ms, retries_max)
-
-        with unwrap_exception_group():
-            async with anyio.create_task_group() as group:
-                for position in positions:
-                    group.start_soon(execute, position)
-
-    async def _call_again(
-        self, request: Request[Any], first_reply: Any, timeout_ms: int, retries_max: int | None
-    ) -> Any:
-        """Execute a command of :meth:`call_each` that failed or was not sent. Return its reply or error."""
-        try:
-            return await self.call(request, timeout_ms, retries_max)
-        except ClusterError as exc:
-            is_ambiguous = isinstance(first_reply, ConnectionLostError) or (
-                isinstance(first_reply, NoAckError) and first_reply.maybe_executed
-            )
-            if is_ambiguous and request.access is not READ:
-                return error_after_ambiguous_write(first_reply, exc)
-            return exc
+    async def _send_all(self, fan_out: FanOut, limit_ms: int, deadline_ms: int) -> list[NodeAttempt]:
+        """Make the first attempt of :meth:`call_all`. For ``limit_ms``, see :class:`Call`."""
+        connections, is_small = self.connections, len(fan_out.replies) <= SMALL_FAN_OUT_MAX
+        shared = connections.multiplexers if is_small else connections.batch_multiplexers
+        failed, trips, multiplexers = [], {}, []
+        for address, positions in self.router.group_by_node(fan_out).items():
+            if address is None or address in self.router.refresh.unresponsive:
+                failed.append(NodeAttempt(None, positions, [], None))
+                continue
+            payloads = [fan_out.commands.join(positions)]
+            share = FanOutNodeBatch(address, [], payloads, fan_out=fan_out, positions=positions)
+            trip = AsyncRoundTrip(share, self.options.retry_lost_writes, limit_ms)
+            trips[trip] = positions
+            if trip.can_multiplex and (multiplexer := shared.get(address)) is not None:
+                multiplexers.append(multiplexer)
+        if len(multiplexers) == len(trips):
+            await request_all(list(trips), multiplexers)
+        else:
+            end_ms = fan_out_deadline_ms(fan_out, now_ms(), deadline_ms)
+            await run_round_trips(list(trips), connections, shared, deadline_ms=end_ms)
+        for trip, positions in trips.items():
+            if trip.error is not None:
+                self._drop_connections(trip.share.address)
+            if not accelerator.store_results(fan_out.replies, positions, trip.replies):
+                failed.append(NodeAttempt(trip.share.address, positions, trip.replies, trip.error))
+        return failed
 
     async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
@@ -396,10 +344,7 @@ class AsyncExecutor:
             if batch.pending and (wait_ms := batch.ms_until_next_due(now_ms())):
                 await anyio.sleep(wait_ms / 1_000)
             retry_lost_writes = self.options.retry_lost_writes
-            trips = [
-                AsyncRoundTrip(share, retry_lost_writes=retry_lost_writes)
-                for share in batch.node_batches(now_ms())
-            ]
+            trips = [AsyncRoundTrip(share, retry_lost_writes) for share in batch.node_batches(now_ms())]
             deadline_ms = batch.deadline_ms
             # A multiplexed connection detects an unresponsive node by itself.
             if (
@@ -407,7 +352,9 @@ class AsyncExecutor:
                 or deadline_ms - now_ms() > self.options.timeout_ms
             ):
                 deadline_ms = batch.round_deadline_ms([trip.share for trip in trips], now_ms())
-            await run_round_trips(trips, self.connections, deadline_ms=deadline_ms)
+            await run_round_trips(
+                trips, self.connections, self.connections.batch_multiplexers, deadline_ms=deadline_ms
+            )
             end_ms = now_ms()
             for trip in trips:
                 if trip.error is not None:
@@ -430,7 +377,7 @@ class AsyncExecutor:
         return self.router
 
     async def ensure_slots_loaded(self, deadline_ms: int | None = None) -> None:
-        """Load the slot table if it is not loaded yet. The deadline defaults to the command timeout.
+        """Load the slot table if it is not loaded yet. The deadline defaults to ``open_timeout_ms``.
 
         Raises:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
@@ -444,7 +391,7 @@ class AsyncExecutor:
         if self._refresh_lock is None:
             self._refresh_lock = anyio.Lock()
         if deadline_ms is None:
-            deadline_ms = now_ms() + self.options.timeout_ms
+            deadline_ms = now_ms() + self.options.open_timeout_ms
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
             async with self._refresh_lock:
                 if not self.router.slots.loaded:
@@ -486,7 +433,7 @@ class AsyncExecutor:
             return
         start_ms = now_ms()
         deadline_ms = start_ms + (deadline_ms - start_ms) // 2
-        with anyio.CancelScope(deadline=deadline_ms / 1_000):
+        with anyio.CancelScope(deadline=deadline_ms / 1_000) as scope:
             async with lock:
                 if not refresh.is_due(now_ms()):
                     return
@@ -494,13 +441,17 @@ class AsyncExecutor:
                     await self._fetch_slots(deadline_ms)
                 except (NoNodeReachableError, ClosedError):
                     refresh.finish(succeeded=False, now_ms=now_ms())
+                except anyio.get_cancelled_exc_class():
+                    if scope.cancel_called:  # the refresh timed out
+                        refresh.finish(succeeded=False, now_ms=now_ms())
+                    raise
 
     async def _fetch_slots(self, deadline_ms: int) -> None:
         steps = self.router.refresh_steps()
         address = next(steps)
         while True:
             start_ms = now_ms()
-            until_ms = min(deadline_ms, start_ms + self.options.connect_timeout_ms)
+            until_ms = self.router.query_deadline_ms(start_ms, deadline_ms)
             reply: Any
             try:
                 reply = await self.connections.request_pooled(

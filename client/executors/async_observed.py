@@ -11,6 +11,7 @@ from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.executors.telemetry import Telemetry, with_telemetry_listener
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import command_name
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
@@ -27,22 +28,19 @@ class AsyncObservedExecutor(AsyncExecutor):
         self, request: Request[Any], timeout_ms: int, retries_max: int | None = None
     ) -> Coroutine[Any, Any, Any]:
         if not self._telemetry.is_enabled():
-            return super().call(request, timeout_ms, retries_max)
+            return AsyncExecutor.call(self, request, timeout_ms, retries_max)  # `super` is slower
         return self._call_in_span(request, timeout_ms, retries_max)
 
     async def _call_in_span(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         with self._telemetry.trace_operation(command_name(request.args)):
             return await super().call(request, timeout_ms, retries_max)
 
-    async def call_each(
-        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
-    ) -> list[Any]:
+    async def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
         if not self._telemetry.is_enabled():
-            return await super().call_each(requests, timeout_ms, retries_max)
-        with self._telemetry.trace_operation(
-            command_name(requests[0].args), batch_size=len(requests)
-        ) as errors:
-            replies = await super().call_each(requests, timeout_ms, retries_max)
+            return await AsyncExecutor.call_all(self, fan_out, timeout_ms, retries_max)
+        name = command_name(fan_out.request_at(0).args)
+        with self._telemetry.trace_operation(name, batch_size=len(fan_out.commands)) as errors:
+            replies = await super().call_all(fan_out, timeout_ms, retries_max)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
             return replies
 

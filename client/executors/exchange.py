@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Sequence
-from typing import Any
+import functools
+import operator
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeAlias
 
-import attrs
-
+from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
@@ -20,16 +20,22 @@ from pycluster.client.errors import (
     DeadlineExceededError,
 )
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.routing.batch_items import NodeBatch
 from pycluster.runtime import clock
 
+Progress: TypeAlias = tuple[ConnectionPool, Borrowed, bytes, list[Any], bytes | OSError | None]
+"""A round trip that the accelerator has started: the pool and its entry, the unsent bytes, the replies so
+far, and any unparsed bytes or socket error.
+"""
 
-@attrs.define(eq=False)
+_address_of: Final = operator.attrgetter("address")
+
+
 class RoundTrip:
-    """The round trip for one node's part of a batch.
+    """Sends encoded commands to one node and reads their replies.
 
     Attributes:
-        share: The commands for this node.
+        address: The node.
+        positions: The positions of the commands in their fan-out, if any.
         pool: The pool that the connection came from.
         borrowed: The connection's pool entry, until it is released.
         connection: The connection, or None if none could be acquired.
@@ -37,30 +43,63 @@ class RoundTrip:
         error: The error that ended the round trip, if any.
     """
 
-    share: NodeBatch
-    pool: ConnectionPool | None = None
-    borrowed: Borrowed = attrs.field(factory=list)
-    connection: Connection | None = None
-    replies: list[Any] = attrs.field(factory=list)
-    error: ClusterError | None = None
-    _unsent: memoryview = attrs.field(default=memoryview(b""), init=False)
-    _binary: bytes = attrs.field(default=b"", init=False)
+    pool: ConnectionPool
 
-    def start(self) -> None:
-        """Send as much as possible without blocking."""
-        self._unsent = memoryview(b"".join(self.share.payloads))
-        self._send_some()
+    def __init__(self, address: Address, payload: bytes, binary: bytes, positions: list[int]) -> None:
+        self.address, self.positions = address, positions
+        self.borrowed: Borrowed = []
+        self.connection: Connection | None = None
+        self.replies: list[Any] = []
+        self.error: ClusterError | None = None
+        self._unsent: bytes | memoryview = payload
+        self._binary = binary  # one flag per command; see `Channel.next_replies`
 
-    def _send_some(self) -> None:
-        connection = self.connection
-        if connection is None or self.error is not None:
-            return
+    @classmethod
+    def resumed(cls, progress: Progress, binary: bytes, positions: list[int]) -> RoundTrip:
+        """Return a round trip that continues from ``progress``."""
+        pool, borrowed, unsent, replies, outcome = progress
+        trip = cls(pool.address, unsent, binary, positions)
+        trip.pool, trip.borrowed, trip.connection, trip.replies = (
+            pool,
+            borrowed,
+            borrowed[0].connection,
+            replies,
+        )
+        if outcome is not None:
+            trip._receive(functools.partial(_replay_recv, outcome))
+        return trip
+
+    def send_some(self) -> bool:
+        """Send as much as possible without blocking. Return :attr:`is_sending`."""
+        if self.connection is None or self.error is not None or not self._unsent:
+            return False
         try:
-            self._unsent = self._unsent[connection.send_some(self._unsent) :]
+            sent = self.connection.send_some(self._unsent)
         except ConnectionFailedError as exc:
-            # In a pipeline, the first commands may already have been sent in full.
-            is_batch = self.share.reply_count() > 1
-            self.error = ConnectionLostError(exc.address, exc.reason) if is_batch else exc
+            self._fail(exc)
+            return False
+        self._unsent = b"" if sent == len(self._unsent) else memoryview(self._unsent)[sent:]
+        return bool(self._unsent)
+
+    def _receive(self, recv: Callable[[Any], bytes] | None = None) -> None:
+        assert self.connection is not None
+        try:
+            self.connection.receive(recv)
+            # Parse immediately, because the reply size limits apply to unparsed input.
+            self.connection.next_replies(self._binary, self.replies)
+        except ConnectionLostError as exc:
+            self._fail(exc)
+        except ClusterError as exc:
+            self.error = exc
+
+    def _fail(self, cause: ConnectionFailedError | ConnectionLostError) -> None:
+        failure = ConnectionLostError if self.maybe_executed else ConnectionFailedError
+        self.error = cause if isinstance(cause, failure) else failure(cause.address, cause.reason)
+
+    @property
+    def maybe_executed(self) -> bool:
+        """Whether a command may have been sent in full."""
+        return len(self._binary) > 1 or not self._unsent
 
     @property
     def is_sending(self) -> bool:
@@ -69,19 +108,10 @@ class RoundTrip:
 
     def advance(self, events: int) -> None:
         """Handle the ``events`` that ``wait_ready`` reported."""
-        if self.connection is None or self.error is not None:
-            return
-        if events & ~WRITABLE:
-            try:
-                self.connection.receive()
-                # Parse immediately, because the reply size limits apply to unparsed input.
-                self._binary = self._binary or self.share.binary_reply_flags()
-                self.connection.next_replies(self._binary, self.replies)
-            except ClusterError as exc:
-                self.error = exc
-                return
+        if events & ~WRITABLE and self.error is None:
+            self._receive()
         if events & WRITABLE:
-            self._send_some()
+            self.send_some()
 
     def check_reachable(self) -> None:
         """End the round trip with an error if its node has stopped acknowledging the data."""
@@ -92,52 +122,55 @@ class RoundTrip:
                 self.error = exc
 
     def finish(self, deadline_ms: int) -> None:
-        """Read the replies."""
+        """Read the replies. Then return the connection to its pool, or close it if it has failed."""
         if self.connection is None:
             return
-        if self.error is not None:
-            # Replies received before the connection failed are still valid.
-            with contextlib.suppress(ClusterError):
-                self.connection.read_replies(self.share.binary_reply_flags(), self.replies, deadline_ms=0)
-            return
+        replies = self.replies
         try:
-            self.connection.read_replies(
-                self.share.binary_reply_flags(), self.replies, deadline_ms=deadline_ms
-            )
+            # Replies received before the connection failed are still valid.
+            self.connection.read_replies(self._binary, replies, deadline_ms=0 if self.error else deadline_ms)
         except ClusterError as exc:
-            self.error = exc
-
-    def release(self) -> None:
-        """Return the connection to its pool, or close it if replies are outstanding."""
-        if self.pool is None or not self.borrowed:
-            return
+            self.error = self.error or exc
         # A rejected ONCE leaves its transaction open.
-        if len(self.replies) == self.share.reply_count() and not is_unknown_to_server(self.replies[-1]):
-            self.pool.release(self.borrowed)
-        else:
+        if self.error is not None or (len(replies) > 1 and is_unknown_to_server(replies[-1])):
             self.pool.discard(self.borrowed)
             self.pool.drop_idle()
-
-    def abort(self) -> None:
-        """Close the connection if it is still borrowed, which means that an exception interrupted the
-        exchange.
-        """
-        if self.pool is not None and self.borrowed:
-            self.pool.discard(self.borrowed)
+        else:
+            self.pool.release(self.borrowed)
 
 
-def run_round_trips(trips: Sequence[RoundTrip], *, deadline_ms: int) -> None:
+def run_round_trips(
+    trips: Sequence[RoundTrip], pool_of: Callable[[Address], ConnectionPool], now_ms: int, deadline_ms: int
+) -> None:
     """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not raised.
 
-    While any send buffer is full, replies are read from all nodes. This avoids a deadlock: a server whose
-    replies are not read stops reading commands.
+    Two deadlocks are avoided. All threads acquire connections in the same order. While any send buffer is
+    full, replies are read from all nodes, because a server whose replies are not read stops reading commands.
     """
-    for trip in trips:
-        trip.start()
-    if any(trip.is_sending for trip in trips):
-        _send_remaining(trips, deadline_ms)
-    for trip in trips:
-        trip.finish(deadline_ms)
+    try:
+        is_sending = False
+        for trip in sorted(trips, key=_address_of) if len(trips) > 1 else trips:
+            if trip.connection is None:
+                try:
+                    trip.pool = pool_of(trip.address)
+                    trip.connection = trip.pool.acquire(trip.borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
+                except ClusterError as exc:
+                    trip.error = exc
+            is_sending |= trip.send_some()
+        if is_sending:
+            _send_remaining(trips, deadline_ms)
+        for trip in trips:
+            trip.finish(deadline_ms)
+    finally:
+        for trip in trips:
+            if trip.borrowed:  # connecting has failed, or an exception has interrupted the exchange
+                trip.pool.discard(trip.borrowed)
+
+
+def _replay_recv(outcome: bytes | OSError, _socket: object) -> bytes:
+    if isinstance(outcome, OSError):
+        raise outcome
+    return outcome
 
 
 def _send_remaining(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
@@ -159,9 +192,8 @@ def _send_remaining(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
         if not ready or late_count > RECEIVES_PAST_DEADLINE_MAX:
             for trip in trips:
                 if trip.is_sending:
-                    address = trip.share.address
                     trip.error = DeadlineExceededError(
-                        "the commands to be sent", address, maybe_executed=True
+                        "the commands to be sent", trip.address, maybe_executed=trip.maybe_executed
                     )
             return
         for descriptor, events in ready:

@@ -19,23 +19,25 @@ from pycluster.client.errors import (
     ResponseError,
 )
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
-from pycluster.client.executors.scatter import scatter_gather
+from pycluster.client.executors.transport import Transport
 from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
+from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
 from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
 
 
 class Executor:
-    """Executes requests: a single command directly, several as a :class:`Batch`. Thread-safe.
+    """Executes requests: a first attempt by :class:`Transport`, retries by :class:`Batch`. Thread-safe.
 
     A signal handler may raise an exception at any point. See :mod:`~pycluster.client.connections.entries`.
 
@@ -47,8 +49,8 @@ class Executor:
     def __init__(self, seeds: tuple[Address, ...], options: ClientOptions) -> None:
         self.options = options
         self.router = Router(seeds, options, clock.new_rng())
-        self._pools: dict[Address, ConnectionPool] = {}
-        self._closed = False
+        self._transport = Transport(self.router)
+        self._first_attempt = accelerator.accelerate_transport(self._transport)
         self._closing = Wakeup()
         self._reset_refresh_lock()
         track_forks(self)
@@ -60,9 +62,9 @@ class Executor:
 
     def reset_after_fork(self) -> None:
         """Drop the connections in a forked child. The parent still uses them, and their threads are gone."""
-        for pool in self._pools.values():
+        for pool in self._transport.pools.values():
             pool.abandon()
-        self._pools = {}
+        self._transport.pools.clear()
         self.router.rng.seed()
         self._closing = Wakeup()
         self._reset_refresh_lock()
@@ -70,17 +72,15 @@ class Executor:
     def close(self) -> None:
         """Close all connections. In-flight commands of other threads still complete."""
         check_fork()
-        self._closed = True
+        self._transport.closed = True
         self._closing.set()
-        for address in list(self._pools):
-            if pool := self._pools.pop(address, None):
-                pool.close()
+        self._transport.retain(())
 
     def reopen(self) -> None:
         """Accept commands again after :meth:`close`."""
-        if self._closed:
+        if self._transport.closed:
             self._closing = Wakeup()
-            self._closed = False
+            self._transport.closed = False
 
     def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         """Execute one command and return its reply, or raise its final error.
@@ -92,62 +92,55 @@ class Executor:
         """
         if not IS_CURRENT[0]:
             check_fork()
-        payload = accelerator.pack_command(request.args)
-        now_ms = clock.monotonic_ms()
+        now_ms = clock.monotonic_ns() // 1_000_000
         deadline_ms = attempt_end_ms = now_ms + timeout_ms
-        router, tokens, session = self.router, self.options.tokens, None
-        if not router.slots.loaded:
+        tokens, session, payload = self.options.tokens, None, None
+        if not self.router.slots.loaded:
+            payload = accelerator.pack_command(request.args)  # report an invalid argument before connecting
             self.ensure_slots_loaded(deadline_ms)
         if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
             tokens.covers_overwrites and request.is_overwrite()
         ):
             if request.block_ms > tokens.block_ms_max and tokens.is_usable():
                 return self._call_in_rounds(request, timeout_ms, retries_max)
+            payload = accelerator.pack_command(request.args)
             if (session := tokens.acquire()) is not None:
                 payload = session.wrap(payload, session.acknowledged)
                 attempt_end_ms = attempt_deadline_ms(
                     now_ms, deadline_ms, block_ms=request.block_ms, payload_bytes=len(payload)
                 )
         try:
-            address = router.address_for_request(request)
-            error: Exception | None = None
-            if address is not None and address not in router.refresh.unresponsive:
-                try:
-                    reply = self._round_trip(address, payload, request.binary, now_ms, attempt_end_ms)
-                    if not isinstance(reply, ResponseError):
-                        return reply
-                    error = reply
-                except ClusterError as exc:
-                    error = exc
-            return self._retry(
-                Attempt(request, session, error, address), timeout_ms, deadline_ms, retries_max
-            )
+            reply = self._first_attempt.send(request, payload, now_ms, attempt_end_ms)
+            if type(reply) is not Attempt:
+                return reply
+            reply.session = session
+            return self._retry(reply, timeout_ms, deadline_ms, retries_max)
         finally:
             if session is not None:
                 tokens.release(session)
 
-    def call_each(
-        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
-    ) -> list[Any]:
-        """Execute a few retryable commands in any order and return their replies, including errors.
+    def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
+        """Like :meth:`call`, for several commands. Returns their replies, including errors.
 
-        All commands are sent before the first reply is read, which is cheaper than a batch.
+        Raises the same errors as :meth:`ensure_slots_loaded`.
         """
-        check_fork()
-        now_ms = clock.monotonic_ms()
+        now_ms = clock.monotonic_ns() // 1_000_000
         deadline_ms = now_ms + timeout_ms
-        replies, failed = scatter_gather(requests, self.router, self._pools, now_ms, deadline_ms)
-        for position, (error, address) in failed.items():
-            try:
-                if error is None:
-                    remaining_ms = max(1, deadline_ms - clock.monotonic_ms())
-                    replies[position] = Executor.call(self, requests[position], remaining_ms, retries_max)
-                else:
-                    attempt = Attempt(requests[position], None, error, address)
-                    replies[position] = self._retry(attempt, timeout_ms, deadline_ms, retries_max)
-            except ClusterError as exc:
-                replies[position] = exc
-        return replies
+        if not (IS_CURRENT[0] and self.router.slots.loaded):
+            self.ensure_slots_loaded(deadline_ms)
+        session = add_tokens(fan_out, self.options)
+        try:
+            end_ms = deadline_ms if session is None else fan_out_deadline_ms(fan_out, now_ms, deadline_ms)
+            if not (failed := self._first_attempt.send_all(fan_out, now_ms, end_ms)):
+                return fan_out.replies
+            batch = Batch(self.router, deadline_ms, retries_max)
+            replies = batch.add_fan_out(fan_out)
+            batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
+            self.run_batch(batch)
+            return replies()
+        finally:
+            if session is not None:
+                self.options.tokens.release(session)
 
     def _call_in_rounds(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         """Execute a command that may block for longer than a token session lives."""
@@ -188,7 +181,7 @@ class Executor:
         """Create an empty batch, start its timeout and ensure the slot table is loaded. Raises
         ClosedError.
         """
-        if self._closed:
+        if self._transport.closed:
             raise ClosedError("the client is closed")
         deadline_ms = clock.monotonic_ms() + timeout_ms
         self.ensure_slots_loaded(deadline_ms)
@@ -222,76 +215,38 @@ class Executor:
             self.refresh_slots_if_due(batch.deadline_ms)
             wait_ms = batch.ms_until_next_due(clock.monotonic_ms())
             if wait_ms and self._closing.wait(wait_ms / 1_000):
-                if not self._closed:
+                if not self._transport.closed:
                     continue  # a spurious wakeup, left by an interrupted wait
                 self._closing.set()  # wake the next waiting thread
                 batch.skip_backoff()  # each command then fails with ClosedError
             now_ms = clock.monotonic_ms()
+            if (fan_out := batch.fan_out) is not None:
+                session = batch.start()
+                end_ms = fan_out_deadline_ms(fan_out, now_ms, batch.deadline_ms)
+                failed = self._first_attempt.send_all(fan_out, now_ms, end_ms)
+                batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
+                continue
             shares = batch.node_batches(now_ms)
-            trips, deadline_ms = list(map(RoundTrip, shares)), batch.round_deadline_ms(shares, now_ms)
-            try:
-                for trip in trips:
-                    self._connect(trip, deadline_ms)
-                run_round_trips(trips, deadline_ms=deadline_ms)
-                for trip in trips:
-                    trip.release()
-            finally:
-                for trip in trips:
-                    trip.abort()
+            trips = [
+                RoundTrip(one.address, b"".join(one.payloads), one.binary_reply_flags(), []) for one in shares
+            ]
+            run_round_trips(trips, self.pool_of, now_ms, batch.round_deadline_ms(shares, now_ms))
             now_ms = clock.monotonic_ms()
-            for trip in trips:
-                batch.handle_replies(trip.share, trip.replies, trip.error, now_ms=now_ms)
-
-    def _connect(self, trip: RoundTrip, deadline_ms: int) -> None:
-        try:
-            trip.pool = self.pool_of(trip.share.address)
-            trip.connection = trip.pool.acquire(
-                trip.borrowed, now_ms=clock.monotonic_ms(), deadline_ms=deadline_ms
-            )
-        except ClusterError as exc:
-            trip.error = exc
-
-    def _round_trip(
-        self, address: Address, payload: bytes, binary: bool, now_ms: int, deadline_ms: int
-    ) -> Any:
-        """Send one command on a pooled connection and return its reply."""
-        pool = self._pools.get(address) or self.pool_of(address)
-        borrowed: Borrowed = []
-        try:
-            connection = pool.acquire(borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
-            reply = connection.call(payload, binary=binary, now_ms=now_ms, deadline_ms=deadline_ms)
-            pool.release(borrowed)
-        except ClusterError:
-            if borrowed:
-                # The idle connections have probably failed too, and each would waste one attempt of a later
-                # command.
-                pool.drop_idle()
-            raise
-        finally:
-            if borrowed:
-                pool.discard(borrowed)
-        return reply
+            for share, trip in zip(shares, trips, strict=True):
+                batch.handle_replies(share, trip.replies, trip.error, now_ms=now_ms)
 
     def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
     ) -> Connection:
         """Open a connection outside the pools. Raises the same errors as :meth:`Connection.open`."""
-        deadline_ms = clock.monotonic_ms() + 2 * self.options.connect_timeout_ms
+        deadline_ms = clock.monotonic_ms() + self.options.open_timeout_ms
         return Connection.open(
             self.router.node_for(key, node), options or self.options, deadline_ms=deadline_ms
         )
 
     def pool_of(self, address: Address) -> ConnectionPool:
         """Return the node's connection pool. Raises ClosedError."""
-        check_fork()
-        pool = self._pools.get(address)
-        if pool is None:
-            pool = self._pools.setdefault(address, ConnectionPool(address, self.options))
-        if self._closed:  # after a concurrent close(), nothing else would close this pool
-            self._pools.pop(address, None)
-            pool.close()
-            raise ClosedError("the client is closed")
-        return pool
+        return self._transport.pool_of(address)
 
     def current_router(self) -> Router:
         """Return the router, loading the slot table first. Raises the same errors as
@@ -301,7 +256,7 @@ class Executor:
         return self.router
 
     def ensure_slots_loaded(self, deadline_ms: int | None = None) -> None:
-        """Load the slot table if it is not loaded yet. The deadline defaults to the command timeout.
+        """Load the slot table if it is not loaded yet. The deadline defaults to ``open_timeout_ms``.
 
         Raises:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
@@ -309,12 +264,12 @@ class Executor:
         check_fork()
         if not self.router.slots.loaded:
             self._fetch_initial_slots(
-                clock.monotonic_ms() + self.options.timeout_ms if deadline_ms is None else deadline_ms
+                clock.monotonic_ms() + self.options.open_timeout_ms if deadline_ms is None else deadline_ms
             )
 
     def _fetch_initial_slots(self, deadline_ms: int) -> None:
         """Fetch the initial slot table. One thread fetches it while the remaining threads wait."""
-        if self._closed:
+        if self._transport.closed:
             raise ClosedError("the client is closed")
         borrowed: Borrowed = []
         try:
@@ -369,27 +324,17 @@ class Executor:
         address = next(steps)
         while True:
             start_ms = clock.monotonic_ms()
-            until_ms = min(deadline_ms, start_ms + self.options.connect_timeout_ms)
-            reply: Any
+            until_ms = self.router.query_deadline_ms(start_ms, deadline_ms)
+            trip = RoundTrip(address, CLUSTER_SLOTS, b"\1", [])
+            run_round_trips([trip], self.pool_of, start_ms, until_ms)
+            if isinstance(trip.error, ClosedError):
+                raise trip.error
             try:
-                reply = self._round_trip(address, CLUSTER_SLOTS, True, start_ms, until_ms)
-            except ClosedError:
-                raise
-            except ClusterError as exc:
-                reply = exc
-            try:
-                address = steps.send(reply)
+                address = steps.send(trip.error or trip.replies[0])
             except StopIteration:
                 break
         self.router.refresh.finish(succeeded=True, now_ms=clock.monotonic_ms())
-        self._close_stale_pools()
-
-    def _close_stale_pools(self) -> None:
-        """Close the pools of nodes that have left the cluster."""
-        known = self.router.known_addresses()
-        for address in list(self._pools):
-            if address not in known and (pool := self._pools.pop(address, None)):
-                pool.close()
+        self._transport.retain(self.router.known_addresses())
 
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False

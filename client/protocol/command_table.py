@@ -26,6 +26,7 @@ class Access(enum.Enum):
 
 READ: Final = Access.READ
 WRITE: Final = Access.WRITE
+IDEMPOTENT: Final = Access.IDEMPOTENT
 """Aliases for hot paths, where looking up an enum member costs more than the comparison itself."""
 
 

@@ -7,18 +7,20 @@ tracks its attempts.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
-from typing import Any
-
-import attrs
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any, Final
 
 from pycluster.client.errors import ResponseError
+from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import KeyReads, Request, SplitParts
 
+CHUNK_COMMANDS_MAX: Final = 5_000
+CHUNK_BYTES_MAX: Final = 8 << 20
+"""A chunk of requests ends with the command that reaches this size, which bounds the send buffers."""
 
-@attrs.define(eq=False)
+
 class FanOut:
     """Many commands, indexed by position.
 
@@ -29,20 +31,24 @@ class FanOut:
         common_access: The access of the parts of one command, or None for the commands of a pipeline.
         binary: The positions of the commands whose replies keep their strings as bytes.
         with_token: The positions of the commands that have an idempotency token.
+        decoded: The positions of the commands of a chunk whose requests decode their replies.
         replies: The reply or final error of each command.
     """
 
-    commands: accelerator.PackedCommands
-    request_at: Callable[[int], Request[Any]]
-    token_count: int
-    common_access: Access | None = None
-    binary: Collection[int] = ()
-    with_token: Collection[int] = attrs.field(default=(), init=False)
-    replies: list[Any] = attrs.field(init=False)
+    with_token: Collection[int] = ()
+    decoded: Sequence[int] = ()
 
-    @replies.default
-    def _empty_replies(self) -> list[Any]:
-        return [None] * len(self.commands)
+    def __init__(
+        self,
+        commands: accelerator.PackedCommands,
+        request_at: Callable[[int], Request[Any]],
+        token_count: int,
+        common_access: Access | None = None,
+        binary: Collection[int] = (),
+    ) -> None:
+        self.commands, self.request_at, self.token_count = commands, request_at, token_count
+        self.common_access, self.binary = common_access, binary
+        self.replies: list[Any] = [None] * len(commands)
 
     @classmethod
     def from_split_parts(cls, parts: SplitParts) -> FanOut:
@@ -55,12 +61,36 @@ class FanOut:
         return cls(commands, lambda index: parts[index].request, token_count, operation.access)
 
     @classmethod
-    def from_key_reads(cls, reads: KeyReads, *, decodes: bool, reads_from_replicas: bool) -> FanOut:
-        """Encode the reads for a client with these settings. Raises the same errors as ``resp.pack``."""
-        # With READ, a batch need not inspect each request for a token, but it could choose a replica.
-        access = Access.IDEMPOTENT if reads_from_replicas else Access.READ
-        commands = accelerator.pack_each("GET", reads.keys)
-        return cls(commands, reads.__getitem__, 0, access, range(len(commands)) if decodes else ())
+    def from_chunk(cls, requests: Sequence[Request[Any]], start: int, options: ClientOptions) -> FanOut:
+        """Encode the chunk of ``requests`` from ``start``. Raises the same errors as ``resp.pack``."""
+        if start or len(requests) > CHUNK_COMMANDS_MAX:
+            requests = requests[start : start + CHUNK_COMMANDS_MAX]
+        if type(requests) is KeyReads:
+            # With READ, a batch need not inspect each request for a token, but it could choose a replica.
+            access = READ if options.read_from is ReadFrom.PRIMARY else Access.IDEMPOTENT
+            commands = accelerator.pack_each("GET", requests.keys)
+            binary = range(len(commands)) if options.decode_responses else ()
+            return cls(commands, requests.__getitem__, 0, access, binary)
+        commands, token_count, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
+        if not is_plain and len(set(slots := commands.slots())) < len(slots):
+            requests = _with_ordered_scripts(requests, slots)
+            commands, token_count, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
+        fan_out = cls(commands, requests.__getitem__, token_count)
+        if options.decode_responses:
+            fan_out.binary = {at for at in range(len(commands)) if requests[at].binary}
+        if not is_plain:
+            fan_out.decoded = [at for at in range(len(commands)) if requests[at].decode is not None]
+        return fan_out
+
+    def binary_flags(self, positions: list[int]) -> bytes:
+        """Return, for each position, 1 if the strings of its reply stay bytes and otherwise 0."""
+        return bytes(map(self.binary.__contains__, positions) if self.binary else len(positions))
+
+    def is_retry_safe(self, positions: Iterable[int]) -> bool:
+        """Return whether the commands at ``positions`` are safe to retry even if they have been executed."""
+        return len(self.with_token) == len(self.commands) or all(
+            position in self.with_token or self.access_at(position) is not WRITE for position in positions
+        )
 
     def access_at(self, position: int) -> Access:
         """Return whether a command writes and is safe to retry."""
@@ -79,9 +109,19 @@ class FanOut:
             The positions that have no result, and the error replies. Rejected commands come first, in the
             order of their errors, followed by unanswered commands.
         """
-        accelerator.scatter(self.replies, positions, replies)
+        if accelerator.store_results(self.replies, positions, replies):
+            return [], []
         unanswered = positions[len(replies) :]
         rejected = accelerator.find_instances(replies, ResponseError)
-        if not rejected:
-            return unanswered, []
         return [positions[index] for index in rejected] + unanswered, [replies[index] for index in rejected]
+
+
+def _with_ordered_scripts(requests: Sequence[Request[Any]], slots: list[int | None]) -> list[Request[Any]]:
+    """Send a script as source if a command of its slot follows, which would overtake a NOSCRIPT retry."""
+    last_of_slot = {slot: position for position, slot in enumerate(slots)}
+    return [
+        request.replace(args=request.noscript_fallback, noscript_fallback=None)
+        if request.noscript_fallback is not None and last_of_slot[slot] > position
+        else request
+        for position, (request, slot) in enumerate(zip(requests, slots, strict=False))
+    ]

@@ -18,7 +18,13 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, UsageError
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.command_table import OVERWRITING_COMMANDS, WRITE, Access, command_name
+from pycluster.client.protocol.command_table import (
+    IDEMPOTENT,
+    OVERWRITING_COMMANDS,
+    WRITE,
+    Access,
+    command_name,
+)
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
 
@@ -104,17 +110,13 @@ class Request(Operation[R], accelerator.RequestFields[R]):
         """Return whether the command gets a token. Without a key, a retry could reach another shard."""
         return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
 
-    def is_repeatable_without_token(self, covers_overwrites: bool) -> bool:
-        """Return whether a retry after a lost reply is safe although the first attempt had no token."""
-        return not (self.access is WRITE or (covers_overwrites and self.is_overwrite()))
-
     def is_script(self) -> bool:
         """Return whether the command runs a script or a function that may write."""
         return command_name(self.args) in ("EVAL", "EVALSHA", "FCALL")
 
     def is_overwrite(self) -> bool:
         """Return whether the command is an idempotent write, which needs a token to be linearizable."""
-        if self.access is not Access.IDEMPOTENT or self.use_token is False or self.key is None:
+        if self.access is not IDEMPOTENT or self.use_token is False or self.key is None:
             return False
         name = self.args[0]
         return (name.upper() if type(name) is str else command_name(self.args)) in OVERWRITING_COMMANDS
@@ -157,7 +159,7 @@ class PackedRead(Request[Any]):
 
 def packed_read(*args: Argument) -> PackedRead:
     """Build a :class:`PackedRead` whose reply keeps its strings as bytes. Raises the errors of ``pack``."""
-    read = PackedRead(args, args[1], Access.IDEMPOTENT, None, True)
+    read = PackedRead(args, args[1], IDEMPOTENT, None, True)
     read.payload, read.slot = accelerator.pack_command(args), key_slot(encode(args[1]))
     return read
 
@@ -175,7 +177,7 @@ class KeyReads(Sequence[Request[Any]]):
     def __getitem__(self, index: int | slice) -> Request[Any] | KeyReads:
         if isinstance(index, slice):
             return KeyReads(self.keys[index])
-        return Request(("GET", self.keys[index]), self.keys[index], Access.IDEMPOTENT, None, True)
+        return Request(("GET", self.keys[index]), self.keys[index], IDEMPOTENT, None, True)
 
     def __len__(self) -> int:
         return len(self.keys)

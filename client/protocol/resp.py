@@ -109,7 +109,7 @@ class ReplyParser:
             back.
     """
 
-    __slots__ = ("_reader", "decodes", "feed", "gets")
+    __slots__ = ("_reader", "decodes", "feed", "gets", "has_data")
 
     def __init__(self, *, decode: bool) -> None:
         self._reader = hiredis.Reader(
@@ -124,6 +124,8 @@ class ReplyParser:
         """Like :meth:`next_reply`, without a Python call. Its argument must be False unless ``decodes``."""
         self.feed: Final[Callable[[bytes], None]] = ReplyLimits(self._reader).feed
         """Appends received bytes; raises ``hiredis.ProtocolError`` if a reply exceeds a limit."""
+        self.has_data: Final[Callable[[], bool]] = self._reader.has_data
+        """Returns whether the buffer holds leftover bytes, such as an incomplete reply."""
 
     def next_reply(self, binary: bool = False) -> Any:
         """Return the next complete reply, or :data:`INCOMPLETE`.
@@ -139,7 +141,3 @@ class ReplyParser:
         """
         # Never request decoding from a reader that has no encoding: it would use a null codec.
         return self.gets(self.decodes and not binary)
-
-    def has_data(self) -> bool:
-        """Return whether the buffer holds leftover bytes, such as an incomplete reply."""
-        return bool(self._reader.has_data())

@@ -4,7 +4,6 @@ commands.
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
@@ -47,9 +46,10 @@ from pycluster.client.routing.batch_items import (
     BatchItem,
     ConsistencyQuery,
     FanOutNodeBatch,
+    NodeAttempt,
     NodeBatch,
 )
-from pycluster.client.routing.batch_tokens import token_positions
+from pycluster.client.routing.batch_tokens import add_tokens, token_positions
 from pycluster.client.routing.overtaking import find_overtaking, is_retried_rejection
 from pycluster.client.routing.redirects import (
     EARLY_RETRY_SPARE_MS_MIN,
@@ -85,6 +85,7 @@ class Batch:
         pending: The commands that have no reply yet. A command of a :class:`FanOut` is added only after its
             first attempt has failed.
         errors: The final errors of failed commands.
+        fan_out: The commands from :meth:`add_fan_out`, until their first attempt.
     """
 
     router: Router
@@ -92,10 +93,11 @@ class Batch:
     retries_max: int | None = None
     pending: list[BatchItem] = attrs.field(factory=list)
     errors: list[Exception] = attrs.field(factory=list)
-    _fan_out: FanOut | None = attrs.field(default=None, init=False)
+    fan_out: FanOut | None = attrs.field(default=None, init=False)
     _retried: list[tuple[int, BatchItem]] = attrs.field(factory=list, init=False)
     _has_started: bool = attrs.field(default=False, init=False)
     _session: TokenSession | None = attrs.field(default=None, init=False)
+    _own_session: TokenSession | None = attrs.field(default=None, init=False)
     _renewed_sessions: list[TokenSession] = attrs.field(factory=list, init=False)
     _block_until_ms: int | None = attrs.field(default=None, init=False)
     _is_mode_outdated: bool = attrs.field(default=False, init=False)
@@ -115,18 +117,18 @@ class Batch:
 
     def close(self) -> None:
         """Return the batch's token sessions."""
-        for session in (self._session, *self._renewed_sessions):
+        for session in (self._own_session, *self._renewed_sessions):
             if session is not None:
                 self.router.options.tokens.release(session)
-        self._session, self._renewed_sessions = None, []
+        self._own_session, self._renewed_sessions = None, []
 
     def has_pending(self) -> bool:
         """Return whether any command remains to be sent."""
-        return bool(self.pending) or self._fan_out is not None
+        return bool(self.pending) or self.fan_out is not None
 
     def __len__(self) -> int:
         """Return the number of commands that remain to be sent."""
-        return len(self.pending) + (0 if self._fan_out is None else len(self._fan_out.commands))
+        return len(self.pending) + (0 if self.fan_out is None else len(self.fan_out.commands))
 
     def add_operation(self, parts: Sequence[Part]) -> Callable[[], list[Any]]:
         """Add an operation's commands. Returns a function that collects their replies once the batch is done.
@@ -141,7 +143,7 @@ class Batch:
 
     def add_fan_out(self, fan_out: FanOut) -> Callable[[], list[Any]]:
         """Like :meth:`add_operation`, for a :class:`FanOut`. The batch must contain no other commands."""
-        self._fan_out = fan_out
+        self.fan_out = fan_out
         retried = self._retried
 
         def replies() -> list[Any]:
@@ -199,17 +201,9 @@ class Batch:
         deadlock.
         """
         if not self._has_started:
-            self._has_started = True
-            tokens, first = self.router.options.tokens, self._fan_out
-            may_need_tokens = (
-                first is None
-                or first.token_count > 0
-                or (tokens.covers_overwrites and first.common_access is not READ)
-            )
-            if may_need_tokens and tokens.is_usable():
-                self._assign_tokens()
-        if self._fan_out is not None:
-            fan_out, self._fan_out = self._fan_out, None
+            self.start()
+        if self.fan_out is not None:
+            fan_out, self.fan_out = self.fan_out, None
             return self._fan_out_node_batches(fan_out)
         self._hold_followers()
         node_batches: dict[Address, NodeBatch] = {}
@@ -287,37 +281,46 @@ class Batch:
             payload = pack(with_block_timeout(item.request, max(1, self._block_until_ms - now_ms)).args)
         return payload if item.session is None else item.session.wrap(payload, item.sequence)
 
-    def _assign_tokens(self) -> None:
-        """Give a token to each command that needs one. Its sequence number follows from its position."""
-        options, fan_out, count = self.router.options, self._fan_out, len(self)
-        find_positions = functools.partial(
-            token_positions,
-            reads_from_replicas=options.read_from is not ReadFrom.PRIMARY,
-            covers_overwrites=options.tokens.covers_overwrites,
+    def start(self) -> TokenSession | None:
+        """Add tokens to the commands that need one. Returns their session, which :meth:`close` releases."""
+        self._has_started = True
+        session = (
+            self._assign_tokens() if self.fan_out is None else add_tokens(self.fan_out, self.router.options)
         )
-        positions: Sequence[int]
-        if fan_out is None:
-            requests, slots = [item.request for item in self.pending], [item.slot for item in self.pending]
-            if sum([request.block_ms for request in requests]) > options.tokens.block_ms_max:
-                return  # the session could expire before the last command runs
-            positions = find_positions(requests, slots) or [
-                position for position, item in enumerate(self.pending) if _is_flush_of_one_shard(item)
-            ]
-        elif fan_out.token_count == count:
-            positions = range(count)
-        else:
-            requests, slots = list(map(fan_out.request_at, range(count))), fan_out.commands.slots()
-            positions = find_positions(requests, slots)
-        if not positions or count > TOKENS_PER_CALL_MAX or (session := options.tokens.acquire()) is None:
-            return
-        self._session, first = session, session.acknowledged
-        session.reserve(count)
-        if fan_out is None:
-            for position in positions:
-                self.pending[position].session, self.pending[position].sequence = session, first + position
-            return
-        session.wrap_all(fan_out.commands, positions)
-        fan_out.with_token = range(count) if len(positions) == count else frozenset(positions)
+        self._session = self._own_session = session
+        return session
+
+    def _assign_tokens(self) -> TokenSession | None:
+        """Add tokens to the pending items. An item's sequence number follows from its position."""
+        options, items = self.router.options, self.pending
+        requests, tokens = [item.request for item in items], options.tokens
+        if not tokens.is_usable() or sum([request.block_ms for request in requests]) > tokens.block_ms_max:
+            return None  # the session could expire before the last command runs
+        positions = token_positions(
+            requests,
+            [item.slot for item in items],
+            reads_from_replicas=options.read_from is not ReadFrom.PRIMARY,
+            covers_overwrites=tokens.covers_overwrites,
+        ) or [position for position, item in enumerate(items) if _is_flush_of_one_shard(item)]
+        if not positions or len(items) > TOKENS_PER_CALL_MAX or (session := tokens.acquire()) is None:
+            return None
+        session.reserve(len(items))
+        for position in positions:
+            items[position].session, items[position].sequence = session, session.acknowledged + position
+        return session
+
+    def handle_first_attempt(
+        self, session: TokenSession | None, failed: Iterable[NodeAttempt], *, now_ms: int
+    ) -> None:
+        """Process the failures after the executor has sent :attr:`fan_out` with the tokens of ``session``."""
+        fan_out, self.fan_out, self._session, self._has_started = self.fan_out, None, session, True
+        assert fan_out is not None
+        for attempt in failed:
+            if attempt.node is None:
+                self._make_items(fan_out, attempt.positions)
+            else:
+                share = FanOutNodeBatch(attempt.node, fan_out=fan_out, positions=attempt.positions)
+                self.handle_replies(share, attempt.replies, attempt.error, now_ms=now_ms)
 
     def _fan_out_node_batches(self, fan_out: FanOut) -> list[NodeBatch]:
         positions_by_node = self.router.group_by_node(fan_out)

@@ -8,6 +8,7 @@ from typing import Any
 import attrs
 
 from pycluster.client.address import Address
+from pycluster.client.errors import ClusterError
 from pycluster.client.protocol.command_table import WRITE
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Request
@@ -78,6 +79,23 @@ class Attempt:
     session: TokenSession | None
     error: Exception | None
     node: Address | None
+
+
+@attrs.define(eq=False)
+class NodeAttempt:
+    """The first attempt of one node's commands of a :class:`FanOut`, at least one of which has no result.
+
+    Attributes:
+        node: The node, or None if the commands were not sent.
+        positions: The positions of the commands.
+        replies: The replies that have arrived, in order.
+        error: The reason why some replies are missing, or None.
+    """
+
+    node: Address | None
+    positions: list[int]
+    replies: list[Any]
+    error: ClusterError | None
 
 
 @attrs.define(eq=False)
@@ -154,14 +172,7 @@ class FanOutNodeBatch(NodeBatch):
         )
 
     def binary_reply_flags(self) -> bytes:
-        if binary := self.fan_out.binary:
-            return bytes([position in binary for position in self.positions])
-        return bytes(len(self.positions))
+        return self.fan_out.binary_flags(self.positions)
 
     def is_retry_safe(self) -> bool:
-        fan_out, with_token = self.fan_out, self.fan_out.with_token
-        if len(with_token) == len(fan_out.commands):
-            return True
-        return all(
-            position in with_token or fan_out.access_at(position) is not WRITE for position in self.positions
-        )
+        return self.fan_out.is_retry_safe(self.positions)

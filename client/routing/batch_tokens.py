@@ -5,8 +5,44 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.protocol.command_table import READ, WRITE
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.tokens import TOKENS_PER_CALL_MAX, TokenSession
+from pycluster.client.routing.redirects import attempt_deadline_ms
+
+
+def add_tokens(fan_out: FanOut, options: ClientOptions) -> TokenSession | None:
+    """Give a token to each command that needs one. Returns their session, which the caller releases."""
+    tokens = options.tokens
+    if not fan_out.token_count and (not tokens.covers_overwrites or fan_out.common_access is READ):
+        return None
+    count = len(fan_out.commands)
+    positions: Sequence[int] = range(count)
+    if fan_out.token_count < count and tokens.is_usable():
+        requests = list(map(fan_out.request_at, positions))
+        if not (fan_out.token_count or any(map(Request.is_overwrite, requests))):
+            return None
+        positions = token_positions(
+            requests,
+            fan_out.commands.slots(),
+            reads_from_replicas=options.read_from is not ReadFrom.PRIMARY,
+            covers_overwrites=tokens.covers_overwrites,
+        )
+    if not positions or count > TOKENS_PER_CALL_MAX or (session := tokens.acquire()) is None:
+        return None
+    session.reserve(count)
+    session.wrap_all(fan_out.commands, positions)
+    fan_out.with_token = range(count) if len(positions) == count else frozenset(positions)
+    return session
+
+
+def fan_out_deadline_ms(fan_out: FanOut, now_ms: int, deadline_ms: int) -> int:
+    """Return the deadline of a first attempt, which is earlier than the call's if tokens allow a retry."""
+    if not (fan_out.with_token and fan_out.is_retry_safe(range(len(fan_out.commands)))):
+        return deadline_ms
+    return attempt_deadline_ms(now_ms, deadline_ms, block_ms=0, payload_bytes=fan_out.commands.byte_count())
 
 
 def token_positions(

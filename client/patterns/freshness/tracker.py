@@ -190,7 +190,7 @@ class FreshnessTracker:
         if self.subscription is not None:  # concurrent calls use the last result, unless it is too old
             self._poll_due_ns = min(before[0] + RETRY_INTERVAL_NS, self._polled_ns + 2 * POLL_INTERVAL_NS)
         reads = [read_request("MGET", key, self.keys.primary), read_request("PTTL", key)]
-        raise_errors(replies := (yield SendAll(reads, any_order=True)))
+        raise_errors(replies := (yield SendAll(reads)))
         (raw, primary), ttl_ms = replies
         self.primary = (primary or b"")[LEASE_GENERATION_OFFSET:].decode(errors="replace")
         subscription, reference_ms = self.subscription, CLOCK_EXPIRY_MS - int(ttl_ms)
@@ -250,7 +250,7 @@ class FreshnessTracker:
             return False
         indexes = range(subscription.partitions) if partitions is None else partitions
         keys = [subscription.lease_key(index) for index in indexes if index < subscription.partitions]
-        leases = yield SendAll([read_request("GET", key) for key in keys], any_order=True)
+        leases = yield SendAll([read_request("GET", key) for key in keys])
         leases = [None if isinstance(lease, WrongTypeError) else lease for lease in leases]
         raise_errors(leases)
         times_ms = [lease_time_ms(lease, subscription.stamp) for lease in leases]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import anyio
 from anyio.abc import TaskGroup
@@ -15,7 +15,6 @@ from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.runners import LoopRunner, Runner
 from pycluster.client.patterns.steps.steps import (
-    UNPIPELINED_COMMANDS_MAX,
     CallLoader,
     Renewal,
     RunInBackground,
@@ -25,13 +24,10 @@ from pycluster.client.patterns.steps.steps import (
     Step,
     Steps,
     WaitForEvent,
-    idempotent_request,
 )
-from pycluster.client.protocol.request import KeyReads, Request
-from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, is_outage, pipeline_timeout_s
-
-if TYPE_CHECKING:
-    from pycluster.client.executors.direct import DirectPath
+from pycluster.client.protocol.command_table import IDEMPOTENT
+from pycluster.client.protocol.request import Request
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, is_outage
 
 log = logging.getLogger(__name__)
 
@@ -52,7 +48,6 @@ class AsyncDriver:
         if not isinstance(client, AsyncCluster):
             raise UsageError(f"expected an AsyncCluster, got {type(client).__name__}")
         self.client = client
-        self.direct: DirectPath | None = None  # it would block the event loop
         self._tasks: TaskGroup | None = None
 
     async def run(
@@ -68,11 +63,7 @@ class AsyncDriver:
                 try:
                     if type(step) is Send:
                         reply = await self.client.run(step.request, step.hurry or hurry)
-                    elif (
-                        type(step) is SendAll
-                        and step.any_order
-                        and len(step.requests) <= UNPIPELINED_COMMANDS_MAX
-                    ):
+                    elif type(step) is SendAll and not step.cleanup:
                         reply = await self.client.run_each(step.requests, step.hurry or hurry)
                     else:
                         reply = await self._execute(step, loader, hurry)
@@ -86,7 +77,7 @@ class AsyncDriver:
 
     def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
         """Send one command without the cost of steps. See :meth:`BlockingDriver.send`."""
-        return self.send_request(idempotent_request(args), fail_open, fallback)
+        return self.send_request(Request(args, args[1], IDEMPOTENT, None, True), fail_open, fallback)
 
     def send_request(self, request: Request[Any], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
         """Like :meth:`send`, for any request."""
@@ -112,10 +103,8 @@ class AsyncDriver:
         self, step: Step, loader: Callable[[], Awaitable[Any]] | None, hurry: RetryBudget | None
     ) -> Any:
         if isinstance(step, SendAll):
-            if not step.cleanup:
-                return await self._send_all(step, hurry)
             with anyio.CancelScope(shield=True):
-                return await self._send_all(step, hurry or CLEANUP_RETRY_BUDGET)
+                return await self.client.run_each(step.requests, step.hurry or hurry or CLEANUP_RETRY_BUDGET)
         if isinstance(step, CallLoader):
             assert loader is not None
             if step.timeout_ms is None:
@@ -166,15 +155,6 @@ class AsyncDriver:
                 await self.run(renewal.steps(), hurry=hurry)
             except ClusterError as exc:
                 log.info("failed to renew a load lock, will retry: %s", exc)
-
-    async def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
-        timeout_s = pipeline_timeout_s(step.hurry or hurry, self.client.options)
-        if type(step.requests) is KeyReads:
-            return await self.client._read_keys(step.requests, timeout_s)
-        pipeline = self.client.pipeline(raise_on_error=False)
-        for request in step.requests:
-            pipeline.run(request)
-        return await pipeline.execute(timeout_s=timeout_s)
 
     # Background work runs only between `open` and `close`, so no task outlives its owner.
 

@@ -10,13 +10,11 @@ from typing import Any, Final, TypeVar
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
-from pycluster.client.executors.direct import DirectPath
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.steps import (
-    UNPIPELINED_COMMANDS_MAX,
     CallLoader,
     RunInBackground,
     Send,
@@ -25,16 +23,13 @@ from pycluster.client.patterns.steps.steps import (
     Step,
     Steps,
     WaitForEvent,
-    idempotent_request,
 )
-from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.request import KeyReads, Request
-from pycluster.client.routing.circuit_breaker import RetryBudget, is_outage, pipeline_timeout_s
+from pycluster.client.protocol.command_table import IDEMPOTENT
+from pycluster.client.protocol.request import Request
+from pycluster.client.routing.circuit_breaker import RetryBudget, is_outage
 
 R = TypeVar("R")
 
-DIRECT_KEYS_MAX: Final = 256
-"""Above this number of keys, the fixed cost of a batch is negligible."""
 BACKGROUND_THREADS: Final = 4
 BACKGROUND_JOBS_MAX: Final = 64
 """Maximum number of pending background jobs. Beyond that, callers do the work themselves."""
@@ -52,9 +47,8 @@ class BlockingDriver:
             raise UsageError(f"expected a Cluster, got {type(client).__name__}")
         self.client = client
         # A subclass that overrides `run` must see every command.
-        is_direct = accelerator.IS_NATIVE and type(client).run is Cluster.run
-        self.direct = DirectPath(client._executor, client.breaker) if is_direct else None
-        self._tokens = client._executor.options.tokens
+        self._call = client._executor.call if type(client).run is Cluster.run else None
+        self._timeout_ms = client.options.timeout_ms
         self._threads: ThreadPoolExecutor | None = None
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
 
@@ -74,11 +68,7 @@ class BlockingDriver:
                 try:
                     if type(step) is Send:
                         reply = self.client.run(step.request, step.hurry or hurry)
-                    elif (
-                        type(step) is SendAll
-                        and step.any_order
-                        and len(step.requests) <= UNPIPELINED_COMMANDS_MAX
-                    ):
+                    elif type(step) is SendAll:
                         reply = self.client.run_each(step.requests, step.hurry or hurry)
                     else:
                         reply = self._execute(step, loader, hurry)
@@ -91,30 +81,14 @@ class BlockingDriver:
             return result
 
     def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Any:
-        """Send a GET or an idempotent write without the cost of steps, and return its binary reply.
+        """Send a read or an idempotent write without the cost of steps, and return its binary reply.
 
         With ``fail_open``, return ``fallback`` during an outage, like ``OutagePolicy.run_with_fallback``.
         """
-        try:
-            if (
-                self.direct is not None
-                and (args[0] == "GET" or not self._tokens.covers_overwrites)
-                and (replies := self.direct.send([args], fail_open))
-            ):
-                if type(reply := replies[0]) is not bytes and isinstance(reply, Exception):
-                    raise reply
-                return reply
-            if not fail_open:
-                return self.client.run(idempotent_request(args))
-            breaker = self.client.breaker
-            if breaker.is_open and not self.run(is_available(breaker, args[1])):
-                return fallback
-            return self.client.run(idempotent_request(args), breaker.budget)
-        except ClusterError as exc:
-            if not (fail_open and is_outage(exc)):
-                raise
-            record_failure(self.client.breaker, args[1], exc)
-            return fallback
+        request: Request[Any] = Request(args, args[1], IDEMPOTENT, None, True)
+        if fail_open or self._call is None:
+            return self.send_request(request, fail_open, fallback)
+        return self._call(request, self._timeout_ms)
 
     def send_request(self, request: Request[Any], fail_open: bool, fallback: Any = None) -> Any:
         """Like :meth:`send`, for any request."""
@@ -136,8 +110,6 @@ class BlockingDriver:
         return BlockingRunner(lambda steps: self.run(steps, hurry=hurry))
 
     def _execute(self, step: Step, loader: Callable[[], Any] | None, hurry: RetryBudget | None) -> Any:
-        if isinstance(step, SendAll):
-            return self._send_all(step, hurry)
         if isinstance(step, CallLoader):
             assert loader is not None
             renewal = step.renewal
@@ -153,18 +125,6 @@ class BlockingDriver:
             return time.sleep(step.duration_ms / 1_000)
         assert isinstance(step, RunInBackground)
         return self._submit(step, loader, hurry)
-
-    def _send_all(self, step: SendAll, hurry: RetryBudget | None) -> list[Any]:
-        timeout_s = pipeline_timeout_s(step.hurry or hurry, self.client.options)
-        if type(step.requests) is KeyReads:
-            keys, replies = step.requests.keys, None
-            if self.direct is not None and len(keys) <= DIRECT_KEYS_MAX:
-                replies = self.direct.send([("GET", key) for key in keys], timeout_s is not None)
-            return replies or self.client._read_keys(step.requests, timeout_s)
-        pipeline = self.client.pipeline(raise_on_error=False)
-        for request in step.requests:
-            pipeline.run(request)
-        return pipeline.execute(timeout_s=timeout_s)
 
     # Background work runs only between `open` and `close`, so no thread outlives its owner.
 

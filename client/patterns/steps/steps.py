@@ -7,21 +7,16 @@ never does I/O or waits, so a test can simulate the cluster and control every re
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 import attrs
 
-from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import RetryBudget
 
 R = TypeVar("R")
-
-_IDEMPOTENT: Final = Access.IDEMPOTENT  # an enum's attributes are slow to look up
-
-UNPIPELINED_COMMANDS_MAX: Final = 8
-"""Above this number of commands, a pipeline is cheaper than individual commands."""
 
 
 # Steps are never mutated, but they are not frozen: every call creates some, and frozen classes are slower to
@@ -41,21 +36,19 @@ class Send:
 
 @attrs.define(eq=False)
 class SendAll:
-    """Send several commands in one batch. The result is the list of replies, including errors.
+    """Send any number of non-blocking commands. The result is the list of replies, including errors.
 
-    Commands for the same slot run in order, unless ``any_order`` is set.
+    Commands for the same slot run in order.
 
     Attributes:
         requests: The commands.
         cleanup: Whether they clean up after an error or cancellation. Such commands are shielded from
             cancellation and fail fast.
-        any_order: Whether they may run in any order.
         hurry: Fail-fast limits for these commands, or None for the driver's default.
     """
 
     requests: Sequence[Request[Any]]
     cleanup: bool = False
-    any_order: bool = False
     hurry: RetryBudget | None = None
 
 
@@ -122,12 +115,12 @@ def read_request(*args: Argument) -> Request[Any]:
     It always goes to the primary, regardless of the client's read preference, because a replica may not have
     seen a load lock or a deletion yet. The reply is never decoded.
     """
-    return Request(args, args[1], _IDEMPOTENT, None, True)
+    return Request(args, args[1], IDEMPOTENT, None, True)
 
 
 def idempotent_request(args: tuple[Argument, ...]) -> Request[Any]:
     """Like :func:`read_request`, for a tuple that may also be an idempotent write."""
-    return Request(args, args[1], _IDEMPOTENT, None, True)
+    return Request(args, args[1], IDEMPOTENT, None, True)
 
 
 def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:
@@ -136,7 +129,7 @@ def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:
 
     If the reply is lost, the popped element is lost too, so that loss must be harmless.
     """
-    return Request(args, key, Access.IDEMPOTENT, binary=True, block_ms=block_ms)
+    return Request(args, key, IDEMPOTENT, binary=True, block_ms=block_ms)
 
 
 def write_request(*args: Argument, repeatable: bool = False) -> Request[Any]:
@@ -146,4 +139,4 @@ def write_request(*args: Argument, repeatable: bool = False) -> Request[Any]:
         args: The command and its arguments.
         repeatable: Whether the command is safe to retry after a lost reply.
     """
-    return Request(args, args[1], _IDEMPOTENT if repeatable else WRITE, None, True)
+    return Request(args, args[1], IDEMPOTENT if repeatable else WRITE, None, True)

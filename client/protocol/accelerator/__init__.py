@@ -1,7 +1,7 @@
 """The operations that every command needs, and those whose cost grows with the size of a batch.
 
 Each has two implementations with the same behaviour: the package `pure`, and the extension module `_native`,
-which is built from `src/` and ships only in the `pycluster` package. This module selects one on import.
+which is built from `crates/accelerator` and ships in Linux wheels. This module selects one on import.
 Callers use `accelerator.NAME(...)`, so that tests can substitute the other implementation.
 """
 
@@ -39,13 +39,14 @@ CommandList = _implementation.CommandList
 PackedCommands = _implementation.PackedCommands
 Queued = _implementation.Queued
 RequestFields = _implementation.RequestFields
+accelerate_transport = _implementation.accelerate_transport
 find_instances = _implementation.find_instances
 group_by_slot = _implementation.group_by_slot
 load_blocking_recv = _implementation.load_blocking_recv
 merge_in_order = _implementation.merge_in_order
+pack_chunk = _implementation.pack_chunk
 pack_command = _implementation.pack_command
 pack_each = _implementation.pack_each
 pack_parts = _implementation.pack_parts
 read_replies = _implementation.read_replies
-scatter = _implementation.scatter
-send_direct = _implementation.send_direct
+store_results = _implementation.store_results

@@ -8,8 +8,8 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
 
-use crate::encoding::{push_argument, push_header, reserve};
-use crate::{Object, or_pure};
+use crate::encoding::{new_bytes, push_argument, push_header, reserve};
+use crate::{Object, Stop, or_pure};
 
 /// Number of arguments that an idempotency token adds to a command.
 const TOKEN_ARGS: usize = 4;
@@ -19,20 +19,17 @@ const COMMAND_BYTES: usize = 1_000;
 
 #[pyfunction]
 pub(crate) fn pack_command<'py>(args: &Object<'py>) -> PyResult<Object<'py>> {
-    let fast = || {
-        let args = args.cast_exact::<PyTuple>()?;
-        let mut buffer = Vec::with_capacity(COMMAND_BYTES);
-        push_header(&mut buffer, b'*', args.len())?;
-        for argument in args.iter_borrowed() {
-            push_argument(&mut buffer, &argument)?;
-        }
-        // Unlike `PyBytes::new`, this raises `MemoryError` instead of panicking.
-        Ok(PyBytes::new_with(args.py(), buffer.len(), |target| {
-            target.copy_from_slice(&buffer);
-            Ok(())
-        })?)
-    };
+    let fast = || Ok(new_bytes(args.py(), &encode_command(args)?)?);
     or_pure(args.py(), fast(), "pack_command", (args,))
+}
+
+/// Encodes a tuple of arguments.
+pub(crate) fn encode_command(args: &Object<'_>) -> Result<Vec<u8>, Stop> {
+    let args = args.cast_exact::<PyTuple>()?;
+    let mut buffer = Vec::with_capacity(COMMAND_BYTES);
+    push_header(&mut buffer, b'*', args.len())?;
+    args.iter_borrowed().try_for_each(|argument| push_argument(&mut buffer, &argument))?;
+    Ok(buffer)
 }
 
 /// Encoded commands and their hash slots.
@@ -80,6 +77,10 @@ impl PackedCommands {
 impl PackedCommands {
     fn __len__(&self) -> usize {
         self.commands.len()
+    }
+
+    pub fn byte_count(&self) -> usize {
+        self.buffer.len()
     }
 
     fn slots(&self) -> Vec<Option<u16>> {

@@ -66,3 +66,11 @@ pub(crate) fn push_argument(buffer: &mut Vec<u8>, argument: &Object<'_>) -> Resu
 pub(crate) fn reserve(buffer: &mut Vec<u8>, additional: usize) -> PyResult<()> {
     buffer.try_reserve(additional).map_err(|_| PyMemoryError::new_err(()))
 }
+
+/// Copies `bytes` to Python. Unlike `PyBytes::new`, this raises `MemoryError` instead of panicking.
+pub(crate) fn new_bytes<'py>(py: Python<'py>, bytes: &[u8]) -> PyResult<Bound<'py, PyBytes>> {
+    PyBytes::new_with(py, bytes.len(), |target| {
+        target.copy_from_slice(bytes);
+        Ok(())
+    })
+}

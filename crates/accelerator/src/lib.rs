@@ -13,14 +13,16 @@
 #![deny(unsafe_code)]
 
 mod commands;
-mod direct;
 mod encoding;
 mod multi_key;
+mod parsing;
 mod queue;
 mod replies;
 mod requests;
+mod round_trips;
 mod slots;
 mod sockets;
+mod transport;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -43,7 +45,8 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<queue::CommandList>()?;
     module.add_class::<queue::Queued>()?;
     module.add_class::<requests::RequestFields>()?;
-    module.add_function(wrap_pyfunction!(direct::send_direct, module)?)?;
+    module.add_function(wrap_pyfunction!(transport::accelerate_transport, module)?)?;
+    module.add_function(wrap_pyfunction!(requests::pack_chunk, module)?)?;
     module.add_function(wrap_pyfunction!(commands::pack_command, module)?)?;
     module.add_function(wrap_pyfunction!(sockets::load_blocking_recv, module)?)?;
     module.add_function(wrap_pyfunction!(multi_key::pack_each, module)?)?;
@@ -52,7 +55,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(multi_key::pack_parts, module)?)?;
     module.add_function(wrap_pyfunction!(replies::find_instances, module)?)?;
     module.add_function(wrap_pyfunction!(replies::read_replies, module)?)?;
-    module.add_function(wrap_pyfunction!(replies::scatter, module)?)
+    module.add_function(wrap_pyfunction!(replies::store_results, module)?)
 }
 
 /// The package with the pure-Python twins.

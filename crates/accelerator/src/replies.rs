@@ -1,5 +1,6 @@
 //! Operations on lists of replies.
 
+use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyList, PyTuple, PyType};
@@ -28,7 +29,7 @@ pub(crate) fn read_replies<'py>(
 }
 
 #[pyfunction]
-pub(crate) fn scatter<'py>(
+pub(crate) fn store_results<'py>(
     target: &Object<'py>,
     positions: &Object<'py>,
     values: &Object<'py>,
@@ -36,13 +37,15 @@ pub(crate) fn scatter<'py>(
     let py = target.py();
     let fast = || {
         let list = target.cast_exact::<PyList>()?;
-        for (position, value) in positions.cast_exact::<PyList>()?.iter().zip(values.cast_exact::<PyList>()?)
-        {
+        let (positions, values) = (positions.cast_exact::<PyList>()?, values.cast_exact::<PyList>()?);
+        let mut is_complete = positions.len() == values.len();
+        for (position, value) in positions.iter().zip(values) {
+            is_complete &= !value.is_instance_of::<PyException>();
             list.set_item(index_of(&position)?, value)?;
         }
-        Ok::<_, Stop>(py.None())
+        Ok::<_, Stop>(is_complete)
     };
-    or_pure(py, fast(), "scatter", (target, positions, values))
+    or_pure(py, fast(), "store_results", (target, positions, values))
 }
 
 #[pyfunction]

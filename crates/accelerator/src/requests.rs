@@ -8,7 +8,7 @@ use pyo3::{PyTraverseError, PyVisit};
 use crate::commands::PackedCommands;
 use crate::encoding::push_argument;
 use crate::slots::key_slot;
-use crate::{Object, Stop};
+use crate::{Object, Stop, or_pure};
 
 /// The base class of `Request`. A Python class takes longer to construct, and [`pack_requests`] would
 /// need ten attribute lookups per request. Like the pure-Python class, it does not check the fields' types.
@@ -150,6 +150,24 @@ impl RequestFields {
         request_type.call1(PyTuple::new(request_type.py(), self.fields())?)
     }
 
+    /// Returns `args`, `key` and `binary`.
+    pub(crate) fn wire_fields<'py>(
+        &self,
+        py: Python<'py>,
+    ) -> Result<(Object<'py>, Option<Object<'py>>, bool), Stop> {
+        let bind = |field: &Field| field.as_ref().map(|value| value.bind(py).clone());
+        Ok((bind(&self.args).ok_or(Stop::Unsupported)?, bind(&self.key), is_true(py, &self.binary)?))
+    }
+
+    /// Appends the encoded command to `commands`.
+    fn pack_into(&self, py: Python<'_>, commands: &mut PackedCommands) -> Result<(), Stop> {
+        let args = self.args.as_ref().ok_or(Stop::Unsupported)?.bind(py).cast_exact::<PyTuple>()?;
+        let slot = self.key.as_ref().map(|key| key_slot(key.bind(py))).transpose()?;
+        commands.push(slot, args.len(), |buffer| {
+            args.iter_borrowed().try_for_each(|argument| push_argument(buffer, &argument))
+        })
+    }
+
     /// Returns whether the request is one non-blocking command for one shard.
     fn is_simple(&self, py: Python<'_>) -> PyResult<bool> {
         Ok(!(is_true(py, &self.prelude)?
@@ -185,19 +203,14 @@ pub(crate) fn pack_requests<'py>(
     py: Python<'py>,
     requests: &[RequestFields],
 ) -> Result<Option<PackedRequests<'py>>, Stop> {
-    static WRITE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let write = WRITE.import(py, "pycluster.client.protocol.command_table", "WRITE")?;
+    let write = write_access(py)?;
     let mut commands = PackedCommands::with_capacity(requests.len());
     let (mut binary, decoders, mut token_count) = (Vec::new(), PyDict::new(py), 0);
     for (position, request) in requests.iter().enumerate() {
         if !request.is_simple(py)? {
             return Ok(None);
         }
-        let args = request.args.as_ref().ok_or(Stop::Unsupported)?.bind(py).cast_exact::<PyTuple>()?;
-        let slot = request.key.as_ref().map(|key| key_slot(key.bind(py))).transpose()?;
-        commands.push(slot, args.len(), |buffer| {
-            args.iter_borrowed().try_for_each(|argument| push_argument(buffer, &argument))
-        })?;
+        request.pack_into(py, &mut commands)?;
         if is_true(py, &request.binary)? {
             binary.push(position);
         }
@@ -207,4 +220,31 @@ pub(crate) fn pack_requests<'py>(
         token_count += usize::from(request.needs_token(write)?);
     }
     Ok(Some((commands, binary, decoders, token_count)))
+}
+
+#[pyfunction]
+pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyResult<Object<'py>> {
+    let py = requests.py();
+    let fast = || {
+        let (write, mut commands) = (write_access(py)?, PackedCommands::with_capacity(requests.len()?));
+        let (mut token_count, mut is_plain) = (0, true);
+        for request in requests.try_iter()? {
+            let request = request?;
+            let request = request.cast::<RequestFields>()?.borrow();
+            request.pack_into(py, &mut commands)?;
+            token_count += usize::from(request.needs_token(write)?);
+            is_plain &= request.decode.is_none() && request.noscript_fallback.is_none();
+            if commands.byte_count() >= bytes_max {
+                break;
+            }
+        }
+        Ok((commands, token_count, is_plain))
+    };
+    or_pure(py, fast(), "pack_chunk", (requests, bytes_max))
+}
+
+/// Returns `Access.WRITE`.
+fn write_access(py: Python<'_>) -> PyResult<&Object<'_>> {
+    static WRITE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    WRITE.import(py, "pycluster.client.protocol.command_table", "WRITE")
 }

@@ -27,14 +27,25 @@ fn recv<'py>(sock: &Object<'py>) -> PyResult<Bound<'py, PyBytes>> {
     let Err(error) = py.detach(|| receive_into(descriptor, &mut buffer)) else {
         return Ok(PyBytes::new(py, &buffer));
     };
-    let mut reason = error.to_string();
-    reason.truncate(reason.find(" (os error").unwrap_or(reason.len()));
-    Err(PyOSError::new_err((error_code(&error), reason)))
+    Err(os_error(&error))
 }
 
-/// Returns the `errno` of a failed `recv`. A signal is reported like a timeout.
-pub(crate) fn error_code(error: &Error) -> i32 {
-    error.raw_os_error().filter(|&code| code != libc::EINTR).unwrap_or(libc::EAGAIN)
+/// Returns the exception for a failed `recv`. A signal is reported like a timeout.
+pub(crate) fn os_error(error: &Error) -> PyErr {
+    let mut reason = error.to_string();
+    reason.truncate(reason.find(" (os error").unwrap_or(reason.len()));
+    PyOSError::new_err((
+        error.raw_os_error().filter(|&code| code != libc::EINTR).unwrap_or(libc::EAGAIN),
+        reason,
+    ))
+}
+
+/// Returns whether the socket has unread data, EOF or an error, or the check has failed. Does not block.
+#[expect(unsafe_code, reason = "Python owns the socket, so only its raw descriptor is available")]
+pub(crate) fn is_readable(descriptor: libc::c_int) -> bool {
+    let mut interest = libc::pollfd { fd: descriptor, events: libc::POLLIN, revents: 0 };
+    // SAFETY: the pointer is valid for one `pollfd`. A closed descriptor is only reported as an event.
+    unsafe { libc::poll(&raw mut interest, 1, 0) != 0 }
 }
 
 /// Sends without blocking and returns the number of bytes sent. After an error, the next `send` fails too.

@@ -131,7 +131,8 @@ def test_run_each_reports_an_unknown_outcome_if_the_retry_of_a_write_is_rejected
             server.script = reply_sequence(first_reply, b"-OOM no memory\r\n")
             (error,) = await client.run_each([Request(("SET", "k", "v"), "k", Access.IDEMPOTENT)])
             assert type(error) is expected
-            assert "OOM" in str(error.__cause__)
+            # Like a single command, a write without a token is not retried after NOACK.
+            assert ("OOM" in str(error.__cause__)) == (type(error) is not NoAckError)
 
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)

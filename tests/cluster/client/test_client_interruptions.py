@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
+from support.accelerator import both_implementations
 from support.waiting import wait_until
 
 from pycluster import client as client_package
@@ -74,6 +75,7 @@ def pipeline(client: Cluster[bytes]) -> None:
 
 
 # Interrupting a pipeline at every instruction would take several seconds.
+@both_implementations
 @pytest.mark.parametrize(("work", "stride"), [(command, 1), (pipeline, 13)])
 def test_interrupt_at_any_instruction_leaks_no_connection_or_stale_reply(
     work: Callable[[Cluster[bytes]], object], stride: int

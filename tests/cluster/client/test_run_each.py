@@ -64,7 +64,8 @@ def test_interruption_discards_connections_with_unread_replies(monkeypatch: pyte
         with Cluster(*one.address, timeout_s=30, pool_size_max=1) as client:
             assert client.run_each(reads("a", "b")) == [b"a", b"b"]
             with monkeypatch.context() as patch:
-                patch.setattr(Connection, "read_expected", interrupt)
+                patch.setattr(client._executor, "_first_attempt", client._executor._transport)
+                patch.setattr(Connection, "read_replies", interrupt)
                 with pytest.raises(KeyboardInterrupt):
                     client.run_each(reads("foo", "bar"))
             assert client.run_each(reads("a", "b")) == [b"a", b"b"]

@@ -107,7 +107,13 @@ def exercise_commands(commands: Any, rng: random.Random) -> list[Any]:
     observed = [commands.slots(), list(commands.group_by_primary(TABLE).items()), commands.join(positions)]
     chosen = [position for position in positions if rng.random() < 0.7]
     commands.add_tokens(chosen, b"%prefix", rng.randrange(1_000_000, 2_000_000), b"%suffix")
-    return [*observed, commands.slots(), commands.join(positions), commands.join(chosen)]
+    return [
+        *observed,
+        commands.slots(),
+        commands.join(positions),
+        commands.join(chosen),
+        commands.byte_count(),
+    ]
 
 
 def request_storage(module: Any, rng: random.Random) -> Any:
@@ -125,6 +131,12 @@ def single_command(module: Any, rng: random.Random) -> Any:
 
 def key_reads(module: Any, rng: random.Random) -> Any:
     return exercise_commands(module.pack_each("GET", list(arguments(rng, rng.randrange(12)))), rng)
+
+
+def chunk(module: Any, rng: random.Random) -> Any:
+    requests = [Request(**request_fields(rng)) for _ in range(rng.randrange(8))]
+    commands, *details = module.pack_chunk(requests, rng.randrange(1, 400))
+    return exercise_commands(commands, rng), details
 
 
 def pipeline(module: Any, rng: random.Random) -> Any:
@@ -195,11 +207,11 @@ def reply_handling(module: Any, rng: random.Random) -> Any:
     args = (parser.gets, parser.decodes, replies, rng.randrange(8), hiredis.PushNotification)
     stop = outcome_of(module.read_replies, *args)
     target = [None] * 10
-    module.scatter(target, rng.sample(range(10), rng.randint(len(replies), 10)), replies)
+    is_complete = module.store_results(target, rng.sample(range(10), rng.randint(len(replies), 10)), replies)
     found = [
         module.find_instances(kind(replies), base) for kind in (list, tuple) for base in (ResponseError, list)
     ]
-    return stop, repr(replies), repr(target), found
+    return stop, repr(replies), repr(target), is_complete, found
 
 
 @pytest.fixture
@@ -213,6 +225,7 @@ def native() -> ModuleType:
         request_storage,
         single_command,
         key_reads,
+        chunk,
         pipeline,
         handles,
         multi_key_command,

@@ -5,7 +5,6 @@ For any other input it calls the function in this package, so both implementatio
 """
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
-from pycluster.client.protocol.accelerator.pure.direct import send_direct
 from pycluster.client.protocol.accelerator.pure.multi_key import (
     group_by_slot,
     merge_in_order,
@@ -13,9 +12,9 @@ from pycluster.client.protocol.accelerator.pure.multi_key import (
     pack_parts,
 )
 from pycluster.client.protocol.accelerator.pure.queue import CommandList, Queued
-from pycluster.client.protocol.accelerator.pure.replies import find_instances, read_replies, scatter
-from pycluster.client.protocol.accelerator.pure.requests import RequestFields
-from pycluster.client.protocol.accelerator.pure.sockets import load_blocking_recv
+from pycluster.client.protocol.accelerator.pure.replies import find_instances, read_replies, store_results
+from pycluster.client.protocol.accelerator.pure.requests import RequestFields, pack_chunk
+from pycluster.client.protocol.accelerator.pure.sockets import accelerate_transport, load_blocking_recv
 from pycluster.client.protocol.resp import pack as pack_command
 
 __all__ = [
@@ -23,14 +22,15 @@ __all__ = [
     "PackedCommands",
     "Queued",
     "RequestFields",
+    "accelerate_transport",
     "find_instances",
     "group_by_slot",
     "load_blocking_recv",
     "merge_in_order",
+    "pack_chunk",
     "pack_command",
     "pack_each",
     "pack_parts",
     "read_replies",
-    "scatter",
-    "send_direct",
+    "store_results",
 ]

@@ -24,6 +24,10 @@ class PackedCommands:
     def __len__(self) -> int:
         return len(self._payloads)
 
+    def byte_count(self) -> int:
+        """Return the total size of the commands."""
+        return sum(map(len, self._payloads))
+
     def slots(self) -> list[int | None]:
         """Return the slot of each command, or None for a command without a key."""
         return list(self._slots)

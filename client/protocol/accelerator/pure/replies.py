@@ -23,10 +23,14 @@ def read_replies(
     return None
 
 
-def scatter(target: list[Any], positions: list[int], values: Sequence[Any]) -> None:
-    """Store each value in ``target`` at the corresponding position. Surplus positions are ignored."""
-    for position, value in zip(positions, values, strict=False):
-        target[position] = value
+def store_results(target: list[Any], positions: list[int], replies: Sequence[Any]) -> bool:
+    """Store each reply at its position. Return whether every position has a reply that is not an error."""
+    is_complete = len(replies) == len(positions)
+    for index, reply in enumerate(replies):
+        target[positions[index]] = reply
+        if type(reply) is not bytes and isinstance(reply, Exception):
+            is_complete = False
+    return is_complete
 
 
 def find_instances(values: Sequence[Any], base: type) -> list[int]:

@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
 from pycluster.client.protocol.command_table import WRITE, Access
-from pycluster.client.protocol.resp import Argument, encode, pack_all
+from pycluster.client.protocol.resp import Argument, encode, pack, pack_all
 from pycluster.client.slots import key_slot, plain_key_slots
 
 R = TypeVar("R")
@@ -88,3 +88,25 @@ def pack_requests(operations: list[Any], request_type: type[Any]) -> PackedReque
     except ValueError:  # the caller encodes the commands one at a time to find the invalid ones
         return None
     return PackedCommands(payloads, slots), binary, decoders, token_count
+
+
+def pack_chunk(requests: Sequence[Any], bytes_max: int) -> tuple[PackedCommands, int, bool]:
+    """Encode requests until their size reaches ``bytes_max``. Raises the same errors as ``resp.pack``.
+
+    Returns:
+        The commands, how many need a token, and whether none has a decoder or a script digest.
+    """
+    payloads, slots, token_count, is_plain = [], [], 0, True
+    for request in requests:
+        if (payload := getattr(request, "payload", None)) is not None:  # a `PackedRead`
+            slots.append(request.slot)
+        else:
+            payload = pack(request.args)
+            slots.append(None if request.key is None else key_slot(encode(request.key)))
+            if request.access is WRITE if request.use_token is None else request.use_token:
+                token_count += request.key is not None
+            is_plain = is_plain and request.decode is None and request.noscript_fallback is None
+        payloads.append(payload)
+        if (bytes_max := bytes_max - len(payload)) <= 0:
+            break
+    return PackedCommands(payloads, slots), token_count, is_plain

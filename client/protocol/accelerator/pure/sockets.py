@@ -11,9 +11,11 @@ import functools
 import os
 import socket
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 from pycluster.client.forks import defer_forks
+
+T = TypeVar("T")
 
 RECEIVE_BYTES: Final = 65_536
 """Maximum number of bytes per `recv` call."""
@@ -52,3 +54,8 @@ def load_blocking_recv() -> BlockingRecv | None:
         return data
 
     return recv
+
+
+def accelerate_transport(transport: T) -> T:
+    """Return an object whose ``send`` and ``send_all`` behave like those of the given ``Transport``."""
+    return transport
