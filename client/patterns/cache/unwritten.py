@@ -32,7 +32,7 @@ from pycluster.client.patterns.values.envelope import (
     PROTECTED_PREFIX,
     Entry,
 )
-from pycluster.client.patterns.values.parts import free_parts, read_reference
+from pycluster.client.patterns.values.parts import free_parts, read_references
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
@@ -257,7 +257,7 @@ def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
     # A retry after a lost reply may undercount, but leaving a key undeleted would be worse.
     requests: list[Request[Any]] = []
     for key in keys:
-        requests.append(read_reference(key))
+        requests += read_references([key])
         requests += read_request("EXISTS", key), write_request("PEXPIRE", key, 0, "XX", repeatable=True)
     replies = yield SendAll(requests, cleanup)
     deleted, remaining = 0, []

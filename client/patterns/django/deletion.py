@@ -12,6 +12,7 @@ from pycluster.client.patterns.django.key_pattern import KeyPattern
 from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request
+from pycluster.client.patterns.values.envelope import is_multipart
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
@@ -66,11 +67,13 @@ class KeyDeletion:
         """Delete the selected keys among those added since the previous batch."""
         batch = yield from self._take_batch()
         keys = [encode(key).decode("utf-8", "surrogateescape") for key in batch]
-        replies = yield from self._values.delete(keys)
+        has_parts = any(start and is_multipart(start) for start in batch.values())
+        replies = yield from self._values.delete(keys, may_have_parts=has_parts)
         # The parts of large values do not count.
         self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
 
-    def _take_batch(self) -> Steps[list[Any]]:
+    def _take_batch(self) -> Steps[dict[Any, bytes | None]]:
+        """Return the keys to delete, each with its first bytes."""
         matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
         keys = matched + unmatched
         starts = (yield from self._values.read_starts(keys)) if keys else []
@@ -82,7 +85,7 @@ class KeyDeletion:
         locks = yield from _find_custom_locks(
             [key for key, start in selected.items() if start and not is_encoded_value(start)]
         )
-        return [key for key in selected if key not in locks]
+        return {key: start for key, start in selected.items() if key not in locks}
 
     def _is_own_value(self, key: bytes | str, start: bytes | None) -> bool:
         if start is None:

@@ -11,7 +11,7 @@ import attrs
 
 from pycluster.client.errors import NoPermissionError, ResponseError, WrongTypeError, error_from_reply
 from pycluster.client.patterns.cache.tags import Tags, tags_in, tags_of
-from pycluster.client.patterns.django.near import SharedNearCache, changing
+from pycluster.client.patterns.django.near import SharedNearCache, changing, drop_copies
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.locks.shared_names import preserve_probed_lock, probe_lock
@@ -36,8 +36,10 @@ from pycluster.client.patterns.values.envelope import (
     plain_header,
     stored_tags,
 )
-from pycluster.client.patterns.values.parts import free_parts, part_keys, read_reference
+from pycluster.client.patterns.values.parts import free_parts, part_keys, read_references
 from pycluster.client.patterns.values.values import ValueCodec
+from pycluster.client.protocol import accelerator
+from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import KeyReads, Request
 
 log = logging.getLogger(__name__)
@@ -201,9 +203,9 @@ class PlainValues:
     def _overwrite(self, values: Mapping[str, bytes], ttl_ms: int | None, condition: str = "") -> Steps[bool]:
         """Store encoded values, and return whether all were set. Locks with the same names remain held."""
         options, count = _set_options(ttl_ms, condition), len(values)
-        requests = list(map(read_reference, values))
+        requests, access = read_references(values), WRITE if condition else IDEMPOTENT
         for key, raw in values.items():
-            requests.append(write_request("SET", key, raw, *options, repeatable=not condition))
+            requests.append(Request(("SET", key, raw, *options), key, access, None, True))
         if self._may_probe_locks:
             requests += map(probe_lock, values)
         replies = yield SendAll(requests)
@@ -228,7 +230,7 @@ class PlainValues:
 
     def _add(self, key: str, raw: bytes, ttl_ms: int | None) -> Steps[bool]:
         request = write_request("SET", key, raw, *_set_options(ttl_ms, "NX"))
-        start, stored = yield SendAll([_read_start(key), request])
+        start, stored = yield SendAll([_read_before_write(key), request])
         if isinstance(stored, Exception):
             raise stored
         if stored or (self._is_plain(start) and key not in self._unreadable):
@@ -264,11 +266,13 @@ class PlainValues:
         """Move a value together with its tags, and return whether it exists."""
         try:
             raw = yield Send(read_request("GET", key))
-            value = MISSING if raw is None else (yield from self._decode_value(key, raw, MISSING))
+            if (value := self.decode_plain(raw)) is MISSING and raw is not None:
+                value = yield from self._decode_value(key, raw, MISSING)
         except (UnreadableValueError, WrongTypeError):
             return False
         if value is MISSING:
             return False
+        has_parts = is_multipart(raw)
         if not self._is_plain(raw):
             if (entry := _tagged_entry(raw)) is not None:
                 yield from tags_of(self.tag_prefix, entry).ensure_versions(_tag_ttl_ms(ttl_ms))
@@ -278,7 +282,7 @@ class PlainValues:
             if ttl_ms == 0
             else changing([new_key], self._overwrite({new_key: raw}, ttl_ms))
         )
-        yield from self.delete([key])
+        yield from self.delete([key], may_have_parts=has_parts)
         return True
 
     def set_many(self, values: Mapping[str, Any], ttl_ms: int | None) -> Steps[None]:
@@ -294,7 +298,7 @@ class PlainValues:
         if ttl_ms == 0:
             return (yield from self.delete_one(key))
         start, changed = yield from changing(
-            [key], _execute_all([_read_start(key), _set_expiry(key, ttl_ms)])
+            [key], _execute_all([_read_before_write(key), _set_expiry(key, ttl_ms)])
         )
         if _may_be_invalid(start):
             if (tagged := (yield from self._read_valid_entry(key))) is None:
@@ -311,7 +315,7 @@ class PlainValues:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
         check_plain_read(key)
         ttl_ms, start = yield SendAll([read_request("PTTL", key), _read_start(key)])
-        _raise_errors(one for one in (ttl_ms, start) if not isinstance(one, WrongTypeError))
+        _raise_errors([one for one in (ttl_ms, start) if not isinstance(one, WrongTypeError)])
         if type(start) is bytes and _may_be_invalid(start) and not (yield from self._read_valid_entry(key)):
             return 0
         return None if ttl_ms == -1 else max(0, ttl_ms)
@@ -332,27 +336,28 @@ class PlainValues:
         except UnreadableValueError:
             return None
 
-    def delete(self, keys: Collection[str]) -> Steps[list[int]]:
+    def delete(self, keys: Collection[str], *, may_have_parts: bool = True) -> Steps[list[int]]:
         """Delete keys, and return 1 for each key that existed and 0 for each other key."""
-        return changing(keys, self._delete(keys))
-
-    def _delete(self, keys: Collection[str]) -> Steps[list[int]]:
+        reads = read_references(keys) if may_have_parts else []
         # A command with several keys would fail while their slot is migrated key by key.
-        requests = [*map(read_reference, keys), *[write_request("UNLINK", key) for key in keys]]
-        replies: list[Any] = (yield SendAll(requests)) if keys else []
-        references, counts = replies[: len(keys)], replies[len(keys) :]
-        _raise_errors(counts)
-        yield from free_parts(keys, references)
+        requests = reads + [Request(("UNLINK", key), key, WRITE) for key in keys]
+        try:
+            replies: list[Any] = yield SendAll(requests)
+        finally:
+            drop_copies(keys)
+        _raise_errors(counts := replies[len(reads) :])
+        if reads:
+            yield from free_parts(keys, replies[: len(reads)])
         return counts
 
     def delete_one(self, key: str) -> Steps[bool]:
         """Delete a key and return whether it existed, unless its value had been invalidated."""
-        return changing([key], self._delete_one(key))
-
-    def _delete_one(self, key: str) -> Steps[bool]:
-        start, deleted = yield SendAll(
-            [read_request("GETRANGE", key, 0, _DELETED_START_BYTES - 1), write_request("UNLINK", key)]
-        )
+        try:
+            start, deleted = yield SendAll(
+                [_read_before_write(key, _DELETED_START_BYTES), write_request("UNLINK", key)]
+            )
+        finally:
+            drop_copies((key,))
         if isinstance(deleted, Exception):
             raise deleted
         if not deleted or type(start) is not bytes or start[:HEADER_BYTES] in _PLAIN_HEADERS:
@@ -434,6 +439,11 @@ def _read_start(key: str) -> Request[Any]:
     return read_request("GETRANGE", key, 0, _START_BYTES - 1)
 
 
+def _read_before_write(key: str, size: int = _START_BYTES) -> Request[Any]:
+    """Read a key's first bytes with an idempotency token, so that a retry does not see the write."""
+    return Request(("GETRANGE", key, 0, size - 1), key, IDEMPOTENT, None, True, (), 0, None, True)
+
+
 def _may_be_invalid(start: bytes) -> bool:
     """Return whether a string starts like a value with tags, or like one that a cached function wrote."""
     header = start[:HEADER_BYTES]
@@ -448,7 +458,6 @@ def _execute_all(requests: list[Request[Any]]) -> Steps[list[Any]]:
     return replies
 
 
-def _raise_errors(replies: Iterable[Any]) -> None:
-    for reply in replies:
-        if isinstance(reply, Exception):
-            raise reply
+def _raise_errors(replies: list[Any]) -> None:
+    if positions := accelerator.find_instances(replies, Exception):
+        raise replies[positions[0]]

@@ -12,11 +12,10 @@ from typing import Any, Final
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import Request
 
 LOCK_TOKEN_PREFIX: Final = LOCK_OWNER_PREFIX.encode()
-_IDEMPOTENT: Final = Access.IDEMPOTENT  # an enum's attributes are slow to look up
 _PRESERVE_SCRIPT: Final = Script(
     "if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('APPEND', KEYS[1], '*') end", repeatable=True
 )
@@ -32,10 +31,11 @@ def probe_lock(key: str) -> Request[Any]:
     """Build the command to pipeline after a SET of ``key``. Its reply is 0 unless a lock has that name.
 
     A read before the SET would miss a lock that is acquired between the two commands. An empty SETRANGE
-    changes nothing and returns the length, and unlike STRLEN it does not count as a cache miss.
+    changes nothing and returns the length, and unlike STRLEN it does not count as a cache miss. It needs no
+    idempotency token.
     """
     holder_key = same_slot_key(key, ":held")
-    return Request(("SETRANGE", holder_key, 0, b""), holder_key, _IDEMPOTENT, None, True, use_token=False)
+    return Request(("SETRANGE", holder_key, 0, b""), holder_key, IDEMPOTENT, None, True, (), 0, None, False)
 
 
 def preserve_probed_lock(key: str) -> Steps[None]:

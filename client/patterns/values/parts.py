@@ -15,7 +15,7 @@ from typing import Any, Final
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, Entry
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import Request
 
 log = logging.getLogger(__name__)
@@ -24,12 +24,15 @@ _SEARCH_PART_KEY_SUFFIX: Final = re.compile(rb":part:[0-9a-f]{16}:[0-9]+$").sear
 _PARTS_REFERENCE_STRUCT: Final = struct.Struct(">16sH")
 _MATCH_REFERENCE: Final = re.compile(rb"[0-9a-f]{16}[\0-\2].", re.DOTALL).fullmatch
 _REFERENCE_OFFSET: Final = -_PARTS_REFERENCE_STRUCT.size
-_IDEMPOTENT: Final = Access.IDEMPOTENT  # an enum's attributes are slow to look up
 
 
-def read_reference(key: str) -> Request[Any]:
-    """Build the read to pipeline before a write of ``key``. Pass its reply to :func:`free_parts`."""
-    return Request(("GETRANGE", key, _REFERENCE_OFFSET, -1), key, _IDEMPOTENT, None, True, use_token=False)
+def read_references(keys: Iterable[str]) -> list[Request[Any]]:
+    """Build the reads to pipeline before the writes of ``keys``. Pass their replies to :func:`free_parts`."""
+    return [
+        # The last argument is `use_token`. A keyword argument would double the cost of a request.
+        Request(("GETRANGE", key, _REFERENCE_OFFSET, -1), key, IDEMPOTENT, None, True, (), 0, None, False)
+        for key in keys
+    ]
 
 
 def free_parts(keys: Iterable[str], removed: Iterable[object]) -> Steps[None]:
