@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import anyio
 
+from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncBorrowed
 from pycluster.client.connections.async_readiness import unwrap_exception_group
@@ -30,34 +31,49 @@ class AsyncRoundTrip(Call):
     """The round trip for one node's part of a batch.
 
     Attributes:
-        share: The commands for this node.
+        address: The node.
+        binary_flags: One flag per command; see ``Channel.next_replies``.
         replies: The replies received so far.
         error: The error that ended the round trip, if any.
         can_multiplex: Whether this part is small enough for a multiplexed connection. Only fan-outs qualify,
             because other batches may contain blocking commands.
     """
 
-    __slots__ = ("_binary", "can_multiplex", "error", "replies", "share")
+    __slots__ = ("_is_safe", "address", "binary_flags", "can_multiplex", "error", "replies")
 
     is_batch = True
 
-    def __init__(self, share: NodeBatch, retry_lost_writes: bool, limit_ms: int = 0) -> None:
-        Call.__init__(self, b"".join(share.payloads), False, retry_lost_writes, limit_ms)
-        self.share = share
+    def __init__(
+        self,
+        address: Address,
+        payload: bytes,
+        binary_flags: bytes,
+        is_safe: Callable[[], bool],
+        repeatable: bool,
+    ) -> None:
+        Call.__init__(self, payload, False, repeatable)
+        self.address, self.binary_flags, self._is_safe = address, binary_flags, is_safe
         self.replies: list[Any] = []
         self.error: ClusterError | None = None
-        self.can_multiplex = isinstance(share, FanOutNodeBatch) and len(self.payload) <= PAYLOAD_BYTES_MAX
-        self._binary = share.binary_reply_flags()
+        self.can_multiplex = len(payload) <= PAYLOAD_BYTES_MAX
+
+    @classmethod
+    def for_share(cls, share: NodeBatch, retry_lost_writes: bool) -> AsyncRoundTrip:
+        """Return the round trip for one node's part of a round."""
+        payload, flags = b"".join(share.payloads), share.binary_reply_flags()
+        trip = cls(share.address, payload, flags, share.is_retry_safe, retry_lost_writes)
+        trip.can_multiplex &= isinstance(share, FanOutNodeBatch)
+        return trip
 
     def read(self, connection: AsyncConnection) -> Any:
-        return self.replies if connection.next_replies(self._binary, self.replies) else INCOMPLETE
+        return self.replies if connection.next_replies(self.binary_flags, self.replies) else INCOMPLETE
 
     def is_retry_safe(self) -> bool:
-        return self.repeatable or self.share.is_retry_safe()
+        return self.repeatable or self._is_safe()
 
     def is_done(self) -> bool:
         """Return whether all replies have arrived or an error has occurred."""
-        return self.error is not None or len(self.replies) == self.share.reply_count()
+        return self.error is not None or len(self.replies) == len(self.binary_flags)
 
 
 async def run_round_trips(
@@ -68,7 +84,7 @@ async def run_round_trips(
     """
     remaining_ms, default_timeout_ms = deadline_ms - now_ms(), connections.options.timeout_ms
     multiplexed = remaining_ms <= default_timeout_ms and all(trip.can_multiplex for trip in trips)
-    multiplexers = shared.get_all(trip.share.address for trip in trips) if multiplexed else None
+    multiplexers = shared.get_all(trip.address for trip in trips) if multiplexed else None
     if multiplexers is not None and remaining_ms >= default_timeout_ms - DEADLINE_SLACK_MS:
         # The connections enforce the timeout themselves, and a cancel scope costs as much as twenty commands.
         return await request_all(trips, multiplexers)
@@ -84,34 +100,34 @@ async def run_round_trips(
                         group.start_soon(_run_trip, trip, connections, shared if multiplexed else None)
     for trip in trips:
         if not trip.is_done():
-            trip.error = timeout_error(trip.share.address, was_sent=trip.was_sent)
+            trip.error = timeout_error(trip.address, was_sent=trip.was_sent)
             if multiplexed:
-                shared.force_reconnect(trip.share.address)
+                shared.force_reconnect(trip.address)
 
 
 async def request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Multiplexer]) -> None:
     """Send to all nodes before waiting for the first reply, which is cheaper than one task per node."""
-    submitted: list[tuple[Multiplexer, AsyncRoundTrip]] = []
+    count = 0  # the number of submitted round trips that have not been awaited
     try:
-        for multiplexer, trip in zip(multiplexers, trips, strict=True):
-            multiplexer.submit(trip)
-            submitted.append((multiplexer, trip))
+        for multiplexer in multiplexers:
+            multiplexer.submit(trips[count])
+            count += 1
         # Once the last node has replied, the earlier nodes usually have too, so the task suspends once.
-        while submitted:
-            multiplexer, trip = submitted[-1]
+        while count:
             try:
-                await multiplexer.wait_reply(trip)
+                await multiplexers[count - 1].wait_reply(trips[count - 1])
             except ClusterError as exc:
-                trip.error = exc
-            submitted.pop()
-    finally:
-        for multiplexer, trip in submitted:
-            multiplexer.cancel(trip)
+                trips[count - 1].error = exc
+            count -= 1
+    except BaseException:
+        for index in range(count):
+            multiplexers[index].cancel(trips[index])
+        raise
 
 
 async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, shared: Multiplexers | None) -> None:
     """Run one round trip, opening a connection if necessary."""
-    address = trip.share.address
+    address = trip.address
     try:
         if shared is not None:
             await connections.request_multiplexed(shared, address, trip)
@@ -121,7 +137,7 @@ async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, shared:
         try:
             connection = await pool.acquire(borrowed, now_ms=now_ms())
             trip.sent_ms = now_ms()
-            await connection.exchange(trip.payload, trip.share.binary_reply_flags(), trip.replies)
+            await connection.exchange(trip.payload, trip.binary_flags, trip.replies)
             if not is_unknown_to_server(trip.replies[-1]):  # a rejected ONCE leaves its transaction open
                 pool.release(borrowed)
         except ClusterError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, Final
 
 import anyio
@@ -40,7 +41,7 @@ from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch import Batch
-from pycluster.client.routing.batch_items import Attempt, FanOutNodeBatch, NodeAttempt
+from pycluster.client.routing.batch_items import Attempt, NodeAttempt
 from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
 from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
@@ -240,14 +241,14 @@ class AsyncExecutor:
 
         Raises the same errors as :meth:`ensure_slots_loaded`.
         """
-        deadline_ms = now_ms() + timeout_ms
         if not (self._is_current_loop() and self.router.slots.loaded):
+            deadline_ms = now_ms() + timeout_ms
             await self.ensure_slots_loaded(deadline_ms)
+            timeout_ms = max(1, deadline_ms - now_ms())
         session = add_tokens(fan_out, self.options)
         try:
-            if not (
-                failed := await self._send_all(fan_out, 0 if retries_max is None else timeout_ms, deadline_ms)
-            ):
+            failed, deadline_ms = await self._send_all(fan_out, timeout_ms, retries_max is not None)
+            if not failed:
                 return fan_out.replies
             batch = Batch(self.router, deadline_ms, retries_max)
             replies = batch.add_fan_out(fan_out)
@@ -258,32 +259,38 @@ class AsyncExecutor:
             if session is not None:
                 self.options.tokens.release(session)
 
-    async def _send_all(self, fan_out: FanOut, limit_ms: int, deadline_ms: int) -> list[NodeAttempt]:
-        """Make the first attempt of :meth:`call_all`. For ``limit_ms``, see :class:`Call`."""
+    async def _send_all(
+        self, fan_out: FanOut, timeout_ms: int, fail_fast: bool
+    ) -> tuple[list[NodeAttempt], int]:
+        """Make the first attempt of :meth:`call_all`. Returns its failures and the call's deadline."""
         connections, is_small = self.connections, len(fan_out.replies) <= SMALL_FAN_OUT_MAX
         shared = connections.multiplexers if is_small else connections.batch_multiplexers
-        failed, trips, multiplexers = [], {}, []
-        for address, positions in self.router.group_by_node(fan_out).items():
+        groups, failed, trips, multiplexers = self.router.group_by_node(fan_out), [], [], []
+        for address, positions in groups.items():
             if address is None or address in self.router.refresh.unresponsive:
                 failed.append(NodeAttempt(None, positions, [], None))
                 continue
-            payloads = [fan_out.commands.join(positions)]
-            share = FanOutNodeBatch(address, [], payloads, fan_out=fan_out, positions=positions)
-            trip = AsyncRoundTrip(share, self.options.retry_lost_writes, limit_ms)
-            trips[trip] = positions
+            payload, flags = fan_out.commands.join(positions), fan_out.binary_flags(positions)
+            is_safe = partial(fan_out.is_retry_safe, positions)
+            trips.append(
+                trip := AsyncRoundTrip(address, payload, flags, is_safe, self.options.retry_lost_writes)
+            )
+            trip.limit_ms = timeout_ms if fail_fast else 0
             if trip.can_multiplex and (multiplexer := shared.get(address)) is not None:
                 multiplexers.append(multiplexer)
-        if len(multiplexers) == len(trips):
-            await request_all(list(trips), multiplexers)
+        if trips and len(multiplexers) == len(trips):
+            await request_all(trips, multiplexers)
+            start_ms = trips[0].sent_ms  # `now_ms` would cost a system call
         else:
-            end_ms = fan_out_deadline_ms(fan_out, now_ms(), deadline_ms)
-            await run_round_trips(list(trips), connections, shared, deadline_ms=end_ms)
-        for trip, positions in trips.items():
+            start_ms = now_ms()
+            end_ms = fan_out_deadline_ms(fan_out, start_ms, start_ms + timeout_ms)
+            await run_round_trips(trips, connections, shared, deadline_ms=end_ms)
+        for trip in trips:
             if trip.error is not None:
-                self._drop_connections(trip.share.address)
-            if not accelerator.store_results(fan_out.replies, positions, trip.replies):
-                failed.append(NodeAttempt(trip.share.address, positions, trip.replies, trip.error))
-        return failed
+                self._drop_connections(trip.address)
+            if not accelerator.store_results(fan_out.replies, groups[trip.address], trip.replies):
+                failed.append(NodeAttempt(trip.address, groups[trip.address], trip.replies, trip.error))
+        return failed, start_ms + timeout_ms
 
     async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
@@ -343,23 +350,23 @@ class AsyncExecutor:
             await self.refresh_slots_if_due(batch.deadline_ms)
             if batch.pending and (wait_ms := batch.ms_until_next_due(now_ms())):
                 await anyio.sleep(wait_ms / 1_000)
-            retry_lost_writes = self.options.retry_lost_writes
-            trips = [AsyncRoundTrip(share, retry_lost_writes) for share in batch.node_batches(now_ms())]
+            shares = batch.node_batches(now_ms())
+            trips = [AsyncRoundTrip.for_share(share, self.options.retry_lost_writes) for share in shares]
             deadline_ms = batch.deadline_ms
             # A multiplexed connection detects an unresponsive node by itself.
             if (
                 not all(trip.can_multiplex for trip in trips)
                 or deadline_ms - now_ms() > self.options.timeout_ms
             ):
-                deadline_ms = batch.round_deadline_ms([trip.share for trip in trips], now_ms())
+                deadline_ms = batch.round_deadline_ms(shares, now_ms())
             await run_round_trips(
                 trips, self.connections, self.connections.batch_multiplexers, deadline_ms=deadline_ms
             )
             end_ms = now_ms()
-            for trip in trips:
+            for share, trip in zip(shares, trips, strict=True):
                 if trip.error is not None:
-                    self._drop_connections(trip.share.address)
-                batch.handle_replies(trip.share, trip.replies, trip.error, now_ms=end_ms)
+                    self._drop_connections(trip.address)
+                batch.handle_replies(share, trip.replies, trip.error, now_ms=end_ms)
 
     async def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None

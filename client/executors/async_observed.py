@@ -35,9 +35,14 @@ class AsyncObservedExecutor(AsyncExecutor):
         with self._telemetry.trace_operation(command_name(request.args)):
             return await super().call(request, timeout_ms, retries_max)
 
-    async def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
+    def call_all(
+        self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None
+    ) -> Coroutine[Any, Any, Any]:
         if not self._telemetry.is_enabled():
-            return await AsyncExecutor.call_all(self, fan_out, timeout_ms, retries_max)
+            return AsyncExecutor.call_all(self, fan_out, timeout_ms, retries_max)
+        return self._call_all_in_span(fan_out, timeout_ms, retries_max)
+
+    async def _call_all_in_span(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None) -> list[Any]:
         name = command_name(fan_out.request_at(0).args)
         with self._telemetry.trace_operation(name, batch_size=len(fan_out.commands)) as errors:
             replies = await super().call_all(fan_out, timeout_ms, retries_max)

@@ -34,9 +34,12 @@ class ObservedExecutor(Executor):
         with self._telemetry.trace_operation(command_name(request.args)):
             return super().call(request, timeout_ms, retries_max)
 
-    def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
+    def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> Any:
         if not self._telemetry.is_enabled():
             return Executor.call_all(self, fan_out, timeout_ms, retries_max)
+        return self._call_all_in_span(fan_out, timeout_ms, retries_max)
+
+    def _call_all_in_span(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None) -> list[Any]:
         name = command_name(fan_out.request_at(0).args)
         with self._telemetry.trace_operation(name, batch_size=len(fan_out.commands)) as errors:
             replies = super().call_all(fan_out, timeout_ms, retries_max)

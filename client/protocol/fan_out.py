@@ -30,12 +30,14 @@ class FanOut:
         token_count: The number of commands that need an idempotency token.
         common_access: The access of the parts of one command, or None for the commands of a pipeline.
         binary: The positions of the commands whose replies keep their strings as bytes.
+        token_eligible: The positions that get a token if any command needs one, or None if they are unknown.
         with_token: The positions of the commands that have an idempotency token.
         decoded: The positions of the commands of a chunk whose requests decode their replies.
         replies: The reply or final error of each command.
     """
 
     with_token: Collection[int] = ()
+    token_eligible: Sequence[int] | None = None
     decoded: Sequence[int] = ()
 
     def __init__(
@@ -71,11 +73,12 @@ class FanOut:
             commands = accelerator.pack_each("GET", requests.keys)
             binary = range(len(commands)) if options.decode_responses else ()
             return cls(commands, requests.__getitem__, 0, access, binary)
-        commands, token_count, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
+        commands, token_count, eligible, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
         if not is_plain and len(set(slots := commands.slots())) < len(slots):
             requests = _with_ordered_scripts(requests, slots)
-            commands, token_count, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
+            commands, token_count, eligible, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
         fan_out = cls(commands, requests.__getitem__, token_count)
+        fan_out.token_eligible = eligible
         if options.decode_responses:
             fan_out.binary = {at for at in range(len(commands)) if requests[at].binary}
         if not is_plain:
@@ -88,9 +91,11 @@ class FanOut:
 
     def is_retry_safe(self, positions: Iterable[int]) -> bool:
         """Return whether the commands at ``positions`` are safe to retry even if they have been executed."""
-        return len(self.with_token) == len(self.commands) or all(
-            position in self.with_token or self.access_at(position) is not WRITE for position in positions
-        )
+        if len(self.with_token) < len(self.replies):
+            for position in positions:
+                if position not in self.with_token and self.access_at(position) is WRITE:
+                    return False
+        return True
 
     def access_at(self, position: int) -> Access:
         """Return whether a command writes and is safe to retry."""

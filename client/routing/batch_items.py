@@ -112,10 +112,6 @@ class NodeBatch:
     items: list[BatchItem | None] = attrs.field(factory=list)
     payloads: list[bytes] = attrs.field(factory=list)
 
-    def reply_count(self) -> int:
-        """Return the number of commands, each of which has one reply."""
-        return len(self.items)
-
     def binary_reply_flags(self) -> bytes:
         """Return, for each reply, 1 if its strings stay bytes and otherwise 0."""
         return bytes([item is not None and bool(item.request.binary) for item in self.items])
@@ -157,9 +153,6 @@ class FanOutNodeBatch(NodeBatch):
 
     fan_out: FanOut = attrs.field(kw_only=True)
     positions: list[int] = attrs.field(kw_only=True)
-
-    def reply_count(self) -> int:
-        return len(self.positions)
 
     def in_slots_of(self, failed: list[int], replies: Sequence[Any]) -> tuple[list[int], list[Any]]:
         """Return the positions and replies of the commands that share a slot with those at ``failed``."""

@@ -18,14 +18,15 @@ def add_tokens(fan_out: FanOut, options: ClientOptions) -> TokenSession | None:
     tokens = options.tokens
     if not fan_out.token_count and (not tokens.covers_overwrites or fan_out.common_access is READ):
         return None
-    count = len(fan_out.commands)
-    positions: Sequence[int] = range(count)
-    if fan_out.token_count < count and tokens.is_usable():
-        requests = list(map(fan_out.request_at, positions))
-        if not (fan_out.token_count or any(map(Request.is_overwrite, requests))):
-            return None
+    count = len(fan_out.replies)
+    positions = range(count) if fan_out.token_count == count else fan_out.token_eligible
+    if not fan_out.token_count and not any(
+        map(Request.is_overwrite, map(fan_out.request_at, positions or range(count)))
+    ):
+        return None
+    if positions is None and tokens.is_usable():
         positions = token_positions(
-            requests,
+            list(map(fan_out.request_at, range(count))),
             fan_out.commands.slots(),
             reads_from_replicas=options.read_from is not ReadFrom.PRIMARY,
             covers_overwrites=tokens.covers_overwrites,
@@ -40,7 +41,7 @@ def add_tokens(fan_out: FanOut, options: ClientOptions) -> TokenSession | None:
 
 def fan_out_deadline_ms(fan_out: FanOut, now_ms: int, deadline_ms: int) -> int:
     """Return the deadline of a first attempt, which is earlier than the call's if tokens allow a retry."""
-    if not (fan_out.with_token and fan_out.is_retry_safe(range(len(fan_out.commands)))):
+    if not (fan_out.with_token and fan_out.is_retry_safe(range(len(fan_out.replies)))):
         return deadline_ms
     return attempt_deadline_ms(now_ms, deadline_ms, block_ms=0, payload_bytes=fan_out.commands.byte_count())
 

@@ -75,25 +75,22 @@ class AsyncDriver:
             result: R = stop.value
             return result
 
-    def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
+    def send(self, args: tuple[Any, ...], fail_open: bool) -> Awaitable[Any]:
         """Send one command without the cost of steps. See :meth:`BlockingDriver.send`."""
-        return self.send_request(Request(args, args[1], IDEMPOTENT, None, True), fail_open, fallback)
+        request: Request[Any] = Request(args, args[1], IDEMPOTENT, None, True)
+        return self._send_fail_open(args[1], request) if fail_open else self.client.run(request)
 
-    def send_request(self, request: Request[Any], fail_open: bool, fallback: Any = None) -> Awaitable[Any]:
-        """Like :meth:`send`, for any request."""
-        return self._send_fail_open(request.key, request, fallback) if fail_open else self.client.run(request)
-
-    async def _send_fail_open(self, key: Any, request: Request[Any], fallback: Any) -> Any:
+    async def _send_fail_open(self, key: str, request: Request[Any]) -> Any:
         breaker = self.client.breaker
         if breaker.is_open and not await self.run(is_available(breaker, key)):
-            return fallback
+            return None
         try:
             return await self.client.run(request, breaker.budget)
         except ClusterError as exc:
             record_failure(breaker, key, exc)
             if not is_outage(exc):
                 raise
-            return fallback
+            return None
 
     def runner(self, hurry: RetryBudget | None) -> Runner:
         """Return a runner for other threads and tasks. Call it in the event loop."""

@@ -80,30 +80,30 @@ class BlockingDriver:
             result: R = stop.value
             return result
 
-    def send(self, args: tuple[Any, ...], fail_open: bool, fallback: Any = None) -> Any:
-        """Send a read or an idempotent write without the cost of steps, and return its binary reply.
+    def send(self, args: tuple[Any, ...], fail_open: bool) -> Any:
+        """Send an idempotent command without the cost of steps, and return its binary reply.
 
-        With ``fail_open``, return ``fallback`` during an outage, like ``OutagePolicy.run_with_fallback``.
+        With ``fail_open``, return None during an outage, like ``OutagePolicy.run_with_fallback``.
         """
         request: Request[Any] = Request(args, args[1], IDEMPOTENT, None, True)
         if fail_open or self._call is None:
-            return self.send_request(request, fail_open, fallback)
+            return self.send_request(request, fail_open)
         return self._call(request, self._timeout_ms)
 
-    def send_request(self, request: Request[Any], fail_open: bool, fallback: Any = None) -> Any:
+    def send_request(self, request: Request[Any], fail_open: bool) -> Any:
         """Like :meth:`send`, for any request."""
         if not fail_open:
             return self.client.run(request)
         breaker = self.client.breaker
         if breaker.is_open and not self.run(is_available(breaker, str(request.key))):
-            return fallback
+            return None
         try:
             return self.client.run(request, breaker.budget)
         except ClusterError as exc:
             record_failure(breaker, str(request.key), exc)
             if not is_outage(exc):
                 raise
-            return fallback
+            return None
 
     def runner(self, hurry: RetryBudget | None) -> Runner:
         """Return a runner for other threads and tasks."""

@@ -49,7 +49,10 @@ struct Command {
 impl PackedCommands {
     /// Creates an empty list with capacity for `count` short commands.
     pub fn with_capacity(count: usize) -> Self {
-        Self { buffer: Vec::with_capacity(count * 32), commands: Vec::with_capacity(count) }
+        Self {
+            buffer: Vec::with_capacity(COMMAND_BYTES.max(count * 32)),
+            commands: Vec::with_capacity(count),
+        }
     }
 
     /// Appends a command. `write_args` appends its `arg_count` encoded arguments to the buffer.
@@ -136,6 +139,8 @@ impl PackedCommands {
             *has_token.get_mut(position).ok_or_else(|| PyIndexError::new_err(position))? = true;
         }
         let (mut wrapped, mut digits) = (Self::with_capacity(self.commands.len()), itoa::Buffer::new());
+        let token_count = has_token.iter().filter(|&&has_token| has_token).count();
+        reserve(&mut wrapped.buffer, self.buffer.len() + token_count * (prefix.len() + 8 + suffix.len()))?;
         for (position, command) in self.commands.iter().enumerate() {
             let header_bytes = "*\r\n".len() + digits.format(command.arg_count).len();
             let args = &self.buffer[command.bytes.start + header_bytes..command.bytes.end];

@@ -224,21 +224,30 @@ pub(crate) fn pack_requests<'py>(
 
 #[pyfunction]
 pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyResult<Object<'py>> {
+    static READ: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = requests.py();
+    let read = READ.import(py, "pycluster.client.protocol.command_table", "READ")?;
     let fast = || {
         let (write, mut commands) = (write_access(py)?, PackedCommands::with_capacity(requests.len()?));
-        let (mut token_count, mut is_plain) = (0, true);
-        for request in requests.try_iter()? {
+        let (mut token_count, mut is_plain, mut eligible) = (0, true, Some(Vec::new()));
+        for (position, request) in requests.try_iter()?.enumerate() {
             let request = request?;
             let request = request.cast::<RequestFields>()?.borrow();
             request.pack_into(py, &mut commands)?;
             token_count += usize::from(request.needs_token(write)?);
             is_plain &= request.decode.is_none() && request.noscript_fallback.is_none();
+            if request.key.is_some() && (request.use_token.is_none() || is_true(py, &request.use_token)?) {
+                if request.access.as_ref().is_some_and(|access| access.is(read)) {
+                    eligible = None;
+                } else if let Some(positions) = &mut eligible {
+                    positions.push(position);
+                }
+            }
             if commands.byte_count() >= bytes_max {
                 break;
             }
         }
-        Ok((commands, token_count, is_plain))
+        Ok((commands, token_count, eligible, is_plain))
     };
     or_pure(py, fast(), "pack_chunk", (requests, bytes_max))
 }

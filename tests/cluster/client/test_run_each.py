@@ -56,7 +56,7 @@ def test_late_reply_is_not_given_to_a_later_command() -> None:
 
 
 def test_interruption_discards_connections_with_unread_replies(monkeypatch: pytest.MonkeyPatch) -> None:
-    def interrupt(*_args: object) -> None:
+    def interrupt(*_args: object, **_options: object) -> None:
         raise KeyboardInterrupt
 
     with ScriptedServer(echo) as one, ScriptedServer(echo) as two:

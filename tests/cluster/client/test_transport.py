@@ -176,7 +176,7 @@ def test_idle_connection_that_the_server_closed_is_replaced_before_a_write(serve
 
 def enable_tokens(servers, client):
     """Simulate acknowledged mode."""
-    tokens = client.options.tokens
+    tokens = client._executor.options.tokens
     tokens._paused_until_s, tokens.covers_overwrites = 0, True
     tokens.handle_support_reply([1, 60_000])
     for server in servers:
@@ -198,7 +198,7 @@ def test_retried_writes_keep_their_tokens_and_order(servers, client):
     assert client.run_each([write_request("INCR", "bar"), write_request("DEL", "bar")]) == [1, 2]
     assert one.received[-2:] == two.received[-2:]
     assert [command[0] for command in two.received[-2:]] == [b"ONCE", b"ONCE"]
-    assert len(client.options.tokens._idle) == 1
+    assert len(client._executor.options.tokens._idle) == 1
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl to create a certificate")

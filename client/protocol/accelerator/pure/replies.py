@@ -23,10 +23,10 @@ def read_replies(
     return None
 
 
-def store_results(target: list[Any], positions: list[int], replies: Sequence[Any]) -> bool:
+def store_results(target: list[Any], positions: list[int], values: Sequence[Any]) -> bool:
     """Store each reply at its position. Return whether every position has a reply that is not an error."""
-    is_complete = len(replies) == len(positions)
-    for index, reply in enumerate(replies):
+    is_complete = len(values) == len(positions)
+    for index, reply in enumerate(values):
         target[positions[index]] = reply
         if type(reply) is not bytes and isinstance(reply, Exception):
             is_complete = False

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
-from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.resp import Argument, encode, pack, pack_all
 from pycluster.client.slots import key_slot, plain_key_slots
 
@@ -90,14 +90,15 @@ def pack_requests(operations: list[Any], request_type: type[Any]) -> PackedReque
     return PackedCommands(payloads, slots), binary, decoders, token_count
 
 
-def pack_chunk(requests: Sequence[Any], bytes_max: int) -> tuple[PackedCommands, int, bool]:
+def pack_chunk(requests: Sequence[Any], bytes_max: int) -> tuple[PackedCommands, int, list[int] | None, bool]:
     """Encode requests until their size reaches ``bytes_max``. Raises the same errors as ``resp.pack``.
 
     Returns:
-        The commands, how many need a token, and whether none has a decoder or a script digest.
+        The commands, how many need a token, ``FanOut.token_eligible``, and whether no request has a
+        decoder or a script digest.
     """
-    payloads, slots, token_count, is_plain = [], [], 0, True
-    for request in requests:
+    payloads, slots, eligible, token_count, has_reads, is_plain = [], [], [], 0, False, True
+    for position, request in enumerate(requests):
         if (payload := getattr(request, "payload", None)) is not None:  # a `PackedRead`
             slots.append(request.slot)
         else:
@@ -107,6 +108,9 @@ def pack_chunk(requests: Sequence[Any], bytes_max: int) -> tuple[PackedCommands,
                 token_count += request.key is not None
             is_plain = is_plain and request.decode is None and request.noscript_fallback is None
         payloads.append(payload)
+        if request.key is not None and request.use_token is not False:
+            eligible.append(position)
+            has_reads = has_reads or request.access is READ
         if (bytes_max := bytes_max - len(payload)) <= 0:
             break
-    return PackedCommands(payloads, slots), token_count, is_plain
+    return PackedCommands(payloads, slots), token_count, None if has_reads else eligible, is_plain
