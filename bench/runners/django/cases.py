@@ -108,6 +108,7 @@ def _concurrent_lap(case: Case, site: Site, alias: str) -> Times:
     site.get("collect")
     if case.name == TASKS:
         return Times(**json.loads(site.get(f"tasks/{alias}/{CONCURRENCY}")))
+    site.get(f"mixed/{alias}/0")  # connects before the event loop is saturated
     try:
         return asyncio.run(asyncio.wait_for(_http_lap(site, alias), WAIT_TIMEOUT_S))
     except (OSError, EOFError) as exc:

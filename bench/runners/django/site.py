@@ -66,12 +66,12 @@ class Site:
     log: Path
 
     def get(self, path: str) -> bytes:
-        """Return the body of a page. Raises `BenchError` unless the status is 200."""
+        """Return the body of a page. Raises `BenchError` unless the status is 200 or 204."""
         # `http.client` would take about as long as the request that is measured.
         with socket.create_connection(("127.0.0.1", self.port), WAIT_TIMEOUT_S) as connection:
             connection.sendall(f"GET /{path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n".encode())
             head, _, body = b"".join(iter(lambda: connection.recv(65_536), b"")).partition(b"\r\n\r\n")
-        if head.split()[1:2] != [b"200"]:
+        if head.split()[1:2] not in ([b"200"], [b"204"]):
             raise self.failure(path.partition("?")[0])
         return body
 
