@@ -87,8 +87,9 @@ class TrackingConnection:
         self._close_sockets()
 
     def _close_sockets(self) -> None:
-        for sock in filter(None, (self._connection, self._wakeup_sender, self._wakeup_receiver)):
-            sock.close()
+        for sock in (self._connection, self._wakeup_sender, self._wakeup_receiver):
+            if sock is not None:
+                sock.close()
 
     def _run(self) -> None:
         try:

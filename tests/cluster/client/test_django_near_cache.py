@@ -28,6 +28,7 @@ from pycluster.client.errors import ConnectionLostError, UsageError
 from pycluster.client.patterns import AsyncCache, Cache
 from pycluster.client.patterns.django import ClusterCache, near
 from pycluster.client.patterns.django import cache as cache_module
+from pycluster.client.patterns.django.options import _parsed
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.near.tracking import TrackingConnection
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
@@ -39,6 +40,7 @@ EVERY_KEY = {"hot_reads": 0, "bound": 600}
 @pytest.fixture(autouse=True)
 def stop_listeners() -> Iterator[None]:
     yield
+    _parsed.clear()
     while near._near_caches:
         near._near_caches.popitem()[1].__exit__()
 
@@ -75,7 +77,7 @@ def test_hot_values_are_served_locally_until_another_client_changes_them(address
         warm(cache, key)
     with (
         mock.patch.object(BlockingDriver, "send") as send,
-        mock.patch.object(BlockingDriver, "_send_all") as send_all,
+        mock.patch.object(Cluster, "run_each") as send_all,
     ):
         assert {key: cache.get(key) for key in values} == cache.get_many(values) == values
     assert (send.call_count, send_all.call_count) == (0, 0)
@@ -150,8 +152,10 @@ def test_write_with_an_unknown_outcome_drops_the_copy(cache: Any, write: Callabl
     warm(cache, "lost")
     error = ConnectionLostError(cache._client.primaries[0], "reset")
     with (
-        mock.patch.object(cache._driver, "direct", None),
+        mock.patch.object(BlockingDriver, "send", side_effect=error),
+        mock.patch.object(BlockingDriver, "send_request", side_effect=error),
         mock.patch.object(Cluster, "run", side_effect=error),
+        mock.patch.object(Cluster, "run_each", side_effect=lambda requests, *_: [error] * len(requests)),
         pytest.raises(ConnectionLostError),
     ):
         write(cache)
