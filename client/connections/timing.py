@@ -47,9 +47,10 @@ class ConnectTimer:
         self.deadline_ms = min(self._start_ms + self._round_trip_ms, self.end_ms)
 
     def record_response(self, *, is_last: bool = False) -> None:
-        """Start the next round trip. An unfinished attempt gives a lower bound for the latency."""
+        """Start the next round trip. In case the attempt times out, estimate that it is half done."""
         now_ms = clock.monotonic_ms()
-        self.latency.setup_ms = max(now_ms - self._start_ms, 0 if is_last else self.latency.setup_ms)
+        elapsed_ms = now_ms - self._start_ms
+        self.latency.setup_ms = elapsed_ms if is_last else max(2 * elapsed_ms, self.latency.setup_ms)
         self.deadline_ms = min(now_ms + self._round_trip_ms, self.end_ms)
 
     def remaining_ms(self) -> int:

@@ -34,7 +34,6 @@ from pycluster.client.errors import (
     TooManyRedirectsError,
     TryAgainError,
 )
-from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.routing.router import Router
 from pycluster.client.slots import key_slot
@@ -60,11 +59,6 @@ class RetryBudget:
 
     limit_ms: int
     retries_max: int
-
-
-def pipeline_timeout_s(budget: RetryBudget | None, options: ClientOptions) -> float | None:
-    """Return the timeout for a pipeline in seconds, or None to use the client's default."""
-    return None if budget is None else min(budget.limit_ms / 1_000, options.timeout_s)
 
 
 NORMAL_BUDGET: Final = RetryBudget(1_000, 16)
