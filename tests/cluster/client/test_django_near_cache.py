@@ -153,7 +153,6 @@ def test_write_with_an_unknown_outcome_drops_the_copy(cache: Any, write: Callabl
     error = ConnectionLostError(cache._client.primaries[0], "reset")
     with (
         mock.patch.object(BlockingDriver, "send", side_effect=error),
-        mock.patch.object(BlockingDriver, "send_request", side_effect=error),
         mock.patch.object(Cluster, "run", side_effect=error),
         mock.patch.object(Cluster, "run_each", side_effect=lambda requests, *_: [error] * len(requests)),
         pytest.raises(ConnectionLostError),
