@@ -15,7 +15,7 @@ from pycluster.client.commands.methods import AsyncCommands
 from pycluster.client.commands.registered_script import Script
 from pycluster.client.configuration import parse_client_arguments
 from pycluster.client.connections.async_dedicated import AsyncDedicatedConnection
-from pycluster.client.errors import ClusterError
+from pycluster.client.errors import ClosedError, ClusterError, DeadlineExceededError, NoNodeReachableError
 from pycluster.client.executors.async_broadcast import run_on_current_shards
 from pycluster.client.executors.async_observed import make_async_executor
 from pycluster.client.forks import defer_forks
@@ -27,7 +27,7 @@ from pycluster.client.pipelines.async_transaction import AsyncTransaction
 from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.fan_out import FanOut
+from pycluster.client.protocol.fan_out import CHUNK_COMMANDS_MAX
 from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
@@ -406,14 +406,15 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         results: list[Any] = []
         count = len(requests)
         while (start := len(results)) < count:
-            chunk = FanOut.from_chunk(requests, start, self.options)
+            chunk = (
+                requests[start : start + CHUNK_COMMANDS_MAX]
+                if start or count > CHUNK_COMMANDS_MAX
+                else requests
+            )
             try:
-                replies = await self._executor.call_all(chunk, timeout_ms, retries_max)
-            except ClusterError as exc:
+                results += await self._executor.call_chunk(chunk, timeout_ms, retries_max)
+            except (NoNodeReachableError, DeadlineExceededError, ClosedError) as exc:
                 return results + [exc] * (count - start)
-            for at in chunk.decoded:
-                replies[at] = merge_replies(chunk.request_at(at), (), [replies[at]])
-            results += replies
         return results
 
     def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> Awaitable[R]:

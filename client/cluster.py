@@ -16,7 +16,7 @@ from pycluster.client.commands.methods import BlockingCommands
 from pycluster.client.commands.registered_script import Script
 from pycluster.client.configuration import parse_client_arguments
 from pycluster.client.connections.dedicated import DedicatedConnection
-from pycluster.client.errors import ClusterError
+from pycluster.client.errors import ClosedError, ClusterError, DeadlineExceededError, NoNodeReachableError
 from pycluster.client.executors.broadcast import run_on_current_shards
 from pycluster.client.executors.observed import make_executor
 from pycluster.client.forks import defer_forks
@@ -28,7 +28,7 @@ from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction import Transaction
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.fan_out import FanOut
+from pycluster.client.protocol.fan_out import CHUNK_COMMANDS_MAX
 from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
@@ -394,14 +394,15 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         results: list[Any] = []
         count = len(requests)
         while (start := len(results)) < count:
-            chunk = FanOut.from_chunk(requests, start, self.options)
+            chunk = (
+                requests[start : start + CHUNK_COMMANDS_MAX]
+                if start or count > CHUNK_COMMANDS_MAX
+                else requests
+            )
             try:
-                replies = self._executor.call_all(chunk, timeout_ms, retries_max)
-            except ClusterError as exc:
+                results += self._executor.call_chunk(chunk, timeout_ms, retries_max)
+            except (NoNodeReachableError, DeadlineExceededError, ClosedError) as exc:
                 return results + [exc] * (count - start)
-            for at in chunk.decoded:
-                replies[at] = merge_replies(chunk.request_at(at), (), [replies[at]])
-            results += replies
         return results
 
     def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> R:

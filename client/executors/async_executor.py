@@ -236,8 +236,10 @@ class AsyncExecutor:
             Attempt(request, session, error, address), timeout_ms, deadline_ms, retries_max
         )
 
-    async def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
-        """Like :meth:`call`, for several commands. Returns their replies, including errors.
+    async def call_chunk(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
+    ) -> list[Any]:
+        """Like :meth:`call`, for as many requests as fit into a chunk. Returns their results or errors.
 
         Raises the same errors as :meth:`ensure_slots_loaded`.
         """
@@ -245,16 +247,18 @@ class AsyncExecutor:
             deadline_ms = now_ms() + timeout_ms
             await self.ensure_slots_loaded(deadline_ms)
             timeout_ms = max(1, deadline_ms - now_ms())
+        fan_out = FanOut.from_chunk(requests, self.options)
         session = add_tokens(fan_out, self.options)
         try:
             failed, deadline_ms = await self._send_all(fan_out, timeout_ms, retries_max is not None)
             if not failed:
-                return fan_out.replies
+                return fan_out.results()
             batch = Batch(self.router, deadline_ms, retries_max)
-            replies = batch.add_fan_out(fan_out)
+            collect_replies = batch.add_fan_out(fan_out)
             batch.handle_first_attempt(session, failed, now_ms=now_ms())
             await self.run_batch(batch)
-            return replies()
+            collect_replies()
+            return fan_out.results()
         finally:
             if session is not None:
                 self.options.tokens.release(session)
@@ -262,7 +266,7 @@ class AsyncExecutor:
     async def _send_all(
         self, fan_out: FanOut, timeout_ms: int, fail_fast: bool
     ) -> tuple[list[NodeAttempt], int]:
-        """Make the first attempt of :meth:`call_all`. Returns its failures and the call's deadline."""
+        """Make the first attempt of :meth:`call_chunk`. Returns its failures and the call's deadline."""
         connections, is_small = self.connections, len(fan_out.replies) <= SMALL_FAN_OUT_MAX
         shared = connections.multiplexers if is_small else connections.batch_multiplexers
         groups, failed, trips, multiplexers = self.router.group_by_node(fan_out), [], [], []

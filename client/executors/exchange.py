@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import operator
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection
 from typing import Any, Final, TypeAlias
 
 from pycluster.client.address import Address
@@ -68,6 +68,12 @@ class RoundTrip:
         if outcome is not None:
             trip._receive(functools.partial(_replay_recv, outcome))
         return trip
+
+    def add(self, payload: bytes, binary: bytes, position: int) -> None:
+        """Append a command before anything is sent."""
+        self._unsent = b"".join((self._unsent, payload))
+        self._binary += binary
+        self.positions.append(position)
 
     def send_some(self) -> bool:
         """Send as much as possible without blocking. Return :attr:`is_sending`."""
@@ -140,7 +146,7 @@ class RoundTrip:
 
 
 def run_round_trips(
-    trips: Sequence[RoundTrip], pool_of: Callable[[Address], ConnectionPool], now_ms: int, deadline_ms: int
+    trips: Collection[RoundTrip], pool_of: Callable[[Address], ConnectionPool], now_ms: int, deadline_ms: int
 ) -> None:
     """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not raised.
 
@@ -173,7 +179,7 @@ def _replay_recv(outcome: bytes | OSError, _socket: object) -> bytes:
     return outcome
 
 
-def _send_remaining(trips: Sequence[RoundTrip], deadline_ms: int) -> None:
+def _send_remaining(trips: Collection[RoundTrip], deadline_ms: int) -> None:
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
     late_count = 0
     while any(trip.is_sending for trip in trips):

@@ -25,12 +25,11 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
-from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
+from pycluster.client.routing.batch_tokens import fan_out_deadline_ms
 from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import CLUSTER_SLOTS, Router
 from pycluster.runtime import clock
@@ -119,8 +118,10 @@ class Executor:
             if session is not None:
                 tokens.release(session)
 
-    def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> list[Any]:
-        """Like :meth:`call`, for several commands. Returns their replies, including errors.
+    def call_chunk(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
+    ) -> list[Any]:
+        """Like :meth:`call`, for as many requests as fit into a chunk. Returns their results or errors.
 
         Raises the same errors as :meth:`ensure_slots_loaded`.
         """
@@ -128,16 +129,17 @@ class Executor:
         deadline_ms = now_ms + timeout_ms
         if not (IS_CURRENT[0] and self.router.slots.loaded):
             self.ensure_slots_loaded(deadline_ms)
-        session = add_tokens(fan_out, self.options)
+        outcome = self._first_attempt.send_chunk(requests, now_ms, deadline_ms)
+        if isinstance(outcome, list):
+            return outcome
+        fan_out, session, failed = outcome
         try:
-            end_ms = deadline_ms if session is None else fan_out_deadline_ms(fan_out, now_ms, deadline_ms)
-            if not (failed := self._first_attempt.send_all(fan_out, now_ms, end_ms)):
-                return fan_out.replies
             batch = Batch(self.router, deadline_ms, retries_max)
-            replies = batch.add_fan_out(fan_out)
+            collect_replies = batch.add_fan_out(fan_out)
             batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
             self.run_batch(batch)
-            return replies()
+            collect_replies()
+            return fan_out.results()
         finally:
             if session is not None:
                 self.options.tokens.release(session)

@@ -12,7 +12,6 @@ from pycluster.client.executors.executor import Executor
 from pycluster.client.executors.telemetry import Telemetry, with_telemetry_listener
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import command_name
-from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
@@ -34,15 +33,19 @@ class ObservedExecutor(Executor):
         with self._telemetry.trace_operation(command_name(request.args)):
             return super().call(request, timeout_ms, retries_max)
 
-    def call_all(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None = None) -> Any:
+    def call_chunk(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
+    ) -> Any:
         if not self._telemetry.is_enabled():
-            return Executor.call_all(self, fan_out, timeout_ms, retries_max)
-        return self._call_all_in_span(fan_out, timeout_ms, retries_max)
+            return Executor.call_chunk(self, requests, timeout_ms, retries_max)
+        return self._call_chunk_in_span(requests, timeout_ms, retries_max)
 
-    def _call_all_in_span(self, fan_out: FanOut, timeout_ms: int, retries_max: int | None) -> list[Any]:
-        name = command_name(fan_out.request_at(0).args)
-        with self._telemetry.trace_operation(name, batch_size=len(fan_out.commands)) as errors:
-            replies = super().call_all(fan_out, timeout_ms, retries_max)
+    def _call_chunk_in_span(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None
+    ) -> list[Any]:
+        name = command_name(requests[0].args)
+        with self._telemetry.trace_operation(name, batch_size=len(requests)) as errors:
+            replies = super().call_chunk(requests, timeout_ms, retries_max)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
             return replies
 

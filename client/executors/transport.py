@@ -1,25 +1,38 @@
 """The first attempt of every command of the blocking client. :class:`Batch` decides on any retry.
 
 After each wait for a server the CPU's caches are cold, so this code costs as much as the system calls. The
-accelerator therefore has native versions of :meth:`Transport.send` and :meth:`Transport.send_all`.
+accelerator therefore has native versions of the three ``send`` methods, which differ only in their input.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
-from typing import Any
+from collections.abc import Collection, Container, Sequence
+from typing import Any, Final, TypeAlias
 
 from pycluster.client.address import Address
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import ClosedError, ClusterError, ResponseError
 from pycluster.client.executors.exchange import Progress, RoundTrip, run_round_trips
-from pycluster.client.forks import check_fork
+from pycluster.client.forks import IS_CURRENT, check_fork
 from pycluster.client.options import ReadFrom
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.fan_out import FanOut
-from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.command_table import IDEMPOTENT
+from pycluster.client.protocol.fan_out import CHUNK_BYTES_MAX, FanOut
+from pycluster.client.protocol.request import PackedRead, Request
+from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch_items import Attempt, NodeAttempt
+from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
 from pycluster.client.routing.router import Router
+
+ChunkOutcome: TypeAlias = list[Any] | tuple[FanOut, TokenSession | None, list[NodeAttempt]]
+"""The results, or what a retry needs: the commands, their token session, which the caller releases, and the
+failed attempts.
+"""
+Started: TypeAlias = Sequence[tuple[list[int], Progress]]
+"""The round trips that the accelerator has left unfinished, with the positions of their commands."""
+
+FEW_REQUESTS_MAX: Final = 8
+"""Up to this number of requests, building a :class:`FanOut` costs more than it saves."""
 
 
 class Transport:
@@ -66,7 +79,51 @@ class Transport:
             else:
                 payload = fan_out.commands.join(positions)
                 trips.append(RoundTrip(address, payload, fan_out.binary_flags(positions), positions))
-        return self._complete(fan_out, trips, now_ms, deadline_ms) + unsent
+        return self._complete(fan_out.replies, trips, now_ms, deadline_ms) + unsent
+
+    def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, deadline_ms: int) -> ChunkOutcome:
+        """Send as many requests as fit into a chunk, with the tokens that they need."""
+        options = self.router.options
+        if type(requests) is list and len(requests) <= FEW_REQUESTS_MAX and (trips := self._plan(requests)):
+            replies: list[Any] = [None] * len(requests)
+            if not (failed := self._complete(replies, trips, now_ms, deadline_ms)):
+                return replies
+            fan_out = FanOut.from_chunk(requests, options)
+            fan_out.replies = replies
+            return fan_out, None, failed
+        fan_out = FanOut.from_chunk(requests, options)
+        session = add_tokens(fan_out, options)
+        failed = self.send_all(fan_out, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms))
+        return self._outcome(fan_out, session, failed)
+
+    def _plan(self, requests: list[Request[Any]]) -> Collection[RoundTrip]:
+        """Return the round trips for requests that need no token and no decoding, or else none."""
+        router, trips = self.router, {}
+        for position, request in enumerate(requests):
+            if type(request) is PackedRead:
+                payload, address = request.payload, router.slots.primary(request.slot)
+            elif (
+                request.access is not IDEMPOTENT
+                or request.use_token
+                or request.decode
+                or request.noscript_fallback
+                or (router.options.tokens.covers_overwrites and request.is_overwrite())
+            ):
+                return ()
+            else:
+                payload, address = accelerator.pack_command(request.args), router.address_for_request(request)
+            if (
+                address is None
+                or router.refresh.unresponsive
+                or len(payload) * len(requests) > CHUNK_BYTES_MAX
+            ):
+                return ()
+            flag = b"\1" if request.binary else b"\0"
+            if address not in trips:
+                trips[address] = RoundTrip(address, payload, flag, [position])
+            else:
+                trips[address].add(payload, flag, position)
+        return trips.values()
 
     def resume(self, request: Request[Any], progress: Progress, now_ms: int, deadline_ms: int) -> Any:
         """Complete a :meth:`send` that the accelerator has started."""
@@ -76,25 +133,52 @@ class Transport:
         return Attempt(request, None, reply, trip.address) if isinstance(reply, ClusterError) else reply
 
     def resume_all(
-        self, fan_out: FanOut, started: Sequence[tuple[list[int], Progress]], now_ms: int, deadline_ms: int
+        self, fan_out: FanOut, started: Started, now_ms: int, deadline_ms: int
     ) -> list[NodeAttempt]:
         """Complete a :meth:`send_all` that the accelerator has started."""
         trips = [RoundTrip.resumed(progress, fan_out.binary_flags(at), at) for at, progress in started]
-        return self._complete(fan_out, trips, now_ms, deadline_ms)
+        return self._complete(fan_out.replies, trips, now_ms, deadline_ms)
+
+    def resume_chunk(
+        self,
+        requests: Sequence[Request[Any]],
+        session: TokenSession | None,
+        replies: list[Any],
+        started: Started,
+        now_ms: int,
+        deadline_ms: int,
+    ) -> ChunkOutcome:
+        """Complete a :meth:`send_chunk` that the accelerator has started."""
+        fan_out = FanOut.from_chunk(requests, self.router.options)
+        fan_out.replies = replies
+        if session is not None:
+            fan_out.with_token = frozenset(fan_out.token_eligible or ())
+        failed = self.resume_all(fan_out, started, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms))
+        return self._outcome(fan_out, session, failed)
+
+    def _outcome(
+        self, fan_out: FanOut, session: TokenSession | None, failed: list[NodeAttempt]
+    ) -> ChunkOutcome:
+        if failed:
+            return fan_out, session, failed
+        if session is not None:
+            self.router.options.tokens.release(session)
+        return fan_out.results()
 
     def _complete(
-        self, fan_out: FanOut, trips: list[RoundTrip], now_ms: int, deadline_ms: int
+        self, replies: list[Any], trips: Collection[RoundTrip], now_ms: int, deadline_ms: int
     ) -> list[NodeAttempt]:
         run_round_trips(trips, self.pool_of, now_ms, deadline_ms)
-        return [
-            NodeAttempt(trip.address, trip.positions, trip.replies, trip.error)
-            for trip in trips
-            if not accelerator.store_results(fan_out.replies, trip.positions, trip.replies)
-        ]
+        failed = []
+        for trip in trips:
+            if not accelerator.store_results(replies, trip.positions, trip.replies):
+                failed.append(NodeAttempt(trip.address, trip.positions, trip.replies, trip.error))
+        return failed
 
     def pool_of(self, address: Address) -> ConnectionPool:
         """Return the node's connection pool. Raises ClosedError."""
-        check_fork()
+        if not IS_CURRENT[0]:
+            check_fork()
         pool = self.pools.get(address)
         if pool is None:
             pool = self.pools.setdefault(address, ConnectionPool(address, self.router.options))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final
 
-from pycluster.client.errors import ResponseError
+from pycluster.client.errors import ResponseError, UnexpectedReplyError
 from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import READ, WRITE, Access
@@ -63,10 +63,8 @@ class FanOut:
         return cls(commands, lambda index: parts[index].request, token_count, operation.access)
 
     @classmethod
-    def from_chunk(cls, requests: Sequence[Request[Any]], start: int, options: ClientOptions) -> FanOut:
-        """Encode the chunk of ``requests`` from ``start``. Raises the same errors as ``resp.pack``."""
-        if start or len(requests) > CHUNK_COMMANDS_MAX:
-            requests = requests[start : start + CHUNK_COMMANDS_MAX]
+    def from_chunk(cls, requests: Sequence[Request[Any]], options: ClientOptions) -> FanOut:
+        """Encode as many of ``requests`` as fit into a chunk. Raises the same errors as ``resp.pack``."""
         if type(requests) is KeyReads:
             # With READ, a batch need not inspect each request for a token, but it could choose a replica.
             access = READ if options.read_from is ReadFrom.PRIMARY else Access.IDEMPOTENT
@@ -84,6 +82,16 @@ class FanOut:
         if not is_plain:
             fan_out.decoded = [at for at in range(len(commands)) if requests[at].decode is not None]
         return fan_out
+
+    def results(self) -> list[Any]:
+        """Decode the final replies of a chunk in place, and return them."""
+        for at in self.decoded:
+            if not isinstance(self.replies[at], Exception):
+                try:
+                    self.replies[at] = self.request_at(at).result(self.replies[at])
+                except (UnexpectedReplyError, ResponseError) as exc:
+                    self.replies[at] = exc
+        return self.replies
 
     def binary_flags(self, positions: list[int]) -> bytes:
         """Return, for each position, 1 if the strings of its reply stay bytes and otherwise 0."""

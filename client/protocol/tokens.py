@@ -151,8 +151,8 @@ class TokenSource:
         """Return whether commands get tokens now."""
         return time.time() >= self._usable_from_s
 
-    def acquire(self) -> TokenSession | None:
-        """Borrow a session and reserve its token ``acknowledged``. Return None if tokens cannot be used."""
+    def acquire(self, count: int = 1) -> TokenSession | None:
+        """Borrow a session with ``count`` tokens from ``acknowledged`` on, or None if tokens are unusable."""
         if not IS_CURRENT[0]:
             check_fork()
         # The wall clock also advances while a process is frozen or its virtual machine is suspended.
@@ -166,7 +166,7 @@ class TokenSource:
         if session is None or now_s >= session.reuse_until_s or session.next_sequence > _SEQUENCE_REUSE_MAX:
             session = TokenSession(int(now_s * 1_000) + self._clock_offset_ms, now_s + self._reuse_s)
         session.acknowledged = session.next_sequence
-        session.next_sequence += 1
+        session.next_sequence += count
         return session
 
     def release(self, session: TokenSession) -> None:

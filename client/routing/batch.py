@@ -50,6 +50,7 @@ from pycluster.client.routing.batch_items import (
     NodeBatch,
 )
 from pycluster.client.routing.batch_tokens import add_tokens, token_positions
+from pycluster.client.routing.circuit_breaker import is_pool_exhausted
 from pycluster.client.routing.overtaking import find_overtaking, is_retried_rejection
 from pycluster.client.routing.redirects import (
     EARLY_RETRY_SPARE_MS_MIN,
@@ -321,6 +322,10 @@ class Batch:
             else:
                 share = FanOutNodeBatch(attempt.node, fan_out=fan_out, positions=attempt.positions)
                 self.handle_replies(share, attempt.replies, attempt.error, now_ms=now_ms)
+        # Rounds are sequential, so with separate jitter a slow node would delay the retries on other nodes.
+        due_ms = min((item.due_ms for item in self.pending if item.due_ms > now_ms), default=now_ms)
+        for item in self.pending:
+            item.due_ms = min(item.due_ms, due_ms)
 
     def _fan_out_node_batches(self, fan_out: FanOut) -> list[NodeBatch]:
         positions_by_node = self.router.group_by_node(fan_out)
@@ -455,6 +460,8 @@ class Batch:
         if item.current_primary is not None and isinstance(error, ReadOnlyError):
             # A former primary cannot answer a keyless write with MOVED.
             error = MasterDownError(f"MASTERDOWN {source} is no longer a primary")
+        if is_pool_exhausted(error) and isinstance(item.last_error, ConnectionFailedError):
+            error = item.last_error  # the retry timed out while it was connecting again
         has_tokens = item.session is not None or self._session is not None
         is_early = has_tokens and self.deadline_ms - now_ms >= EARLY_RETRY_SPARE_MS_MIN // 4
         if isinstance(error, DeadlineExceededError) and is_early and source is not None:

@@ -26,7 +26,7 @@ from pycluster.client.patterns.steps.steps import (
 )
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import Request
-from pycluster.client.routing.circuit_breaker import RetryBudget, is_outage
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, is_outage
 
 R = TypeVar("R")
 
@@ -86,21 +86,22 @@ class BlockingDriver:
         With ``fail_open``, return None during an outage, like ``OutagePolicy.run_with_fallback``.
         """
         request: Request[Any] = Request(args, args[1], IDEMPOTENT, None, True)
-        if fail_open or self._call is None:
-            return self.send_request(request, fail_open)
-        return self._call(request, self._timeout_ms)
-
-    def send_request(self, request: Request[Any], fail_open: bool) -> Any:
-        """Like :meth:`send`, for any request."""
+        call, timeout_ms = self._call, self._timeout_ms
         if not fail_open:
-            return self.client.run(request)
+            return self.client.run(request) if call is None else call(request, timeout_ms)
         breaker = self.client.breaker
-        if breaker.is_open and not self.run(is_available(breaker, str(request.key))):
-            return None
         try:
+            if (
+                (budget := breaker.budget) is NORMAL_BUDGET
+                and call is not None
+                and budget.limit_ms <= timeout_ms
+            ):
+                return call(request, budget.limit_ms, budget.retries_max)  # the breaker is closed
+            if breaker.is_open and not self.run(is_available(breaker, args[1])):
+                return None
             return self.client.run(request, breaker.budget)
         except ClusterError as exc:
-            record_failure(breaker, str(request.key), exc)
+            record_failure(breaker, args[1], exc)
             if not is_outage(exc):
                 raise
             return None

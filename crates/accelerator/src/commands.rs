@@ -12,10 +12,10 @@ use crate::encoding::{new_bytes, push_argument, push_header, reserve};
 use crate::{Object, Stop, or_pure};
 
 /// Number of arguments that an idempotency token adds to a command.
-const TOKEN_ARGS: usize = 4;
+pub(crate) const TOKEN_ARGS: usize = 4;
 
 /// Enough capacity for most commands, and small enough for the allocator's per-thread cache.
-const COMMAND_BYTES: usize = 1_000;
+pub(crate) const COMMAND_BYTES: usize = 1_000;
 
 #[pyfunction]
 pub(crate) fn pack_command<'py>(args: &Object<'py>) -> PyResult<Object<'py>> {

@@ -53,10 +53,15 @@ pub(crate) fn push_header(buffer: &mut Vec<u8>, kind: u8, length: usize) -> PyRe
 /// Appends an argument as a bulk string.
 #[inline]
 pub(crate) fn push_argument(buffer: &mut Vec<u8>, argument: &Object<'_>) -> Result<(), Stop> {
-    let bytes = argument_bytes(argument)?;
+    Ok(push_bulk(buffer, &argument_bytes(argument)?)?)
+}
+
+/// Appends a bulk string.
+#[inline]
+pub(crate) fn push_bulk(buffer: &mut Vec<u8>, bytes: &[u8]) -> PyResult<()> {
     push_header(buffer, b'$', bytes.len())?;
     reserve(buffer, bytes.len() + 2)?;
-    buffer.extend_from_slice(&bytes);
+    buffer.extend_from_slice(bytes);
     buffer.extend_from_slice(b"\r\n");
     Ok(())
 }

@@ -12,6 +12,7 @@
 #![cfg(feature = "python")]
 #![deny(unsafe_code)]
 
+mod chunks;
 mod commands;
 mod encoding;
 mod multi_key;

@@ -5,6 +5,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyDict, PyInt, PyTuple};
 use pyo3::{PyTraverseError, PyVisit};
 
+use crate::chunks::Command;
 use crate::commands::PackedCommands;
 use crate::encoding::push_argument;
 use crate::slots::key_slot;
@@ -159,6 +160,31 @@ impl RequestFields {
         Ok((bind(&self.args).ok_or(Stop::Unsupported)?, bind(&self.key), is_true(py, &self.binary)?))
     }
 
+    /// Converts a request that goes to the primary of its key, and has no decoder or script digest.
+    pub(crate) fn to_command<'py>(&self, py: Python<'py>) -> Result<Command<'py>, Stop> {
+        if self.decode.is_some() || self.noscript_fallback.is_some() || self.is_read(py)? {
+            return Err(Stop::Unsupported);
+        }
+        let (args, key, binary) = self.wire_fields(py)?;
+        Ok(Command {
+            args: Some(args.cast_exact::<PyTuple>()?.clone()),
+            key: key.ok_or(Stop::Unsupported)?,
+            binary,
+            needs_token: self.needs_token(write_access(py)?)?,
+            is_token_eligible: self.allows_token(py)?,
+        })
+    }
+
+    fn is_read(&self, py: Python<'_>) -> PyResult<bool> {
+        static READ: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let read = READ.import(py, "pycluster.client.protocol.command_table", "READ")?;
+        Ok(self.access.as_ref().is_some_and(|access| access.is(read)))
+    }
+
+    fn allows_token(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.key.is_some() && (self.use_token.is_none() || is_true(py, &self.use_token)?))
+    }
+
     /// Appends the encoded command to `commands`.
     fn pack_into(&self, py: Python<'_>, commands: &mut PackedCommands) -> Result<(), Stop> {
         let args = self.args.as_ref().ok_or(Stop::Unsupported)?.bind(py).cast_exact::<PyTuple>()?;
@@ -224,9 +250,7 @@ pub(crate) fn pack_requests<'py>(
 
 #[pyfunction]
 pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyResult<Object<'py>> {
-    static READ: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = requests.py();
-    let read = READ.import(py, "pycluster.client.protocol.command_table", "READ")?;
     let fast = || {
         let (write, mut commands) = (write_access(py)?, PackedCommands::with_capacity(requests.len()?));
         let (mut token_count, mut is_plain, mut eligible) = (0, true, Some(Vec::new()));
@@ -236,8 +260,8 @@ pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyRes
             request.pack_into(py, &mut commands)?;
             token_count += usize::from(request.needs_token(write)?);
             is_plain &= request.decode.is_none() && request.noscript_fallback.is_none();
-            if request.key.is_some() && (request.use_token.is_none() || is_true(py, &request.use_token)?) {
-                if request.access.as_ref().is_some_and(|access| access.is(read)) {
+            if request.allows_token(py)? {
+                if request.is_read(py)? {
                     eligible = None;
                 } else if let Some(positions) = &mut eligible {
                     positions.push(position);

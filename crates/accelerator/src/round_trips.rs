@@ -11,10 +11,13 @@ use pyo3::types::{PyBytes, PyList, PyString, PyTuple};
 use crate::Object;
 use crate::encoding::{new_bytes, reserve};
 use crate::parsing::take_reply;
-use crate::sockets::{RECEIVE_BYTES, is_readable, os_error, receive_into, send_some};
+use crate::sockets::{is_readable, os_error, receive_into, send_some};
 
 /// `IDLE_CHECK_AFTER_MS` of the pool.
 const IDLE_CHECK_AFTER_MS: i64 = 50;
+
+/// Large enough to receive most cached pages at once. The unused part of the buffer is never touched.
+const RECEIVE_BYTES: usize = 256 << 10;
 
 thread_local! {
     /// Freeing a buffer of this size after every command would make the allocator consolidate its heap.

@@ -11,7 +11,7 @@ use crate::Object;
 use crate::encoding::reserve;
 
 /// Maximum number of bytes per `recv` call.
-pub(crate) const RECEIVE_BYTES: usize = 65_536;
+const RECEIVE_BYTES: usize = 65_536;
 
 #[pyfunction]
 pub(crate) fn load_blocking_recv(py: Python<'_>) -> PyResult<Bound<'_, PyCFunction>> {

@@ -4,10 +4,12 @@
 //! connection, and resumes a round trip that one `send` and one `recv` do not complete.
 
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyList};
+use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
 use pyo3::{PyTraverseError, PyVisit, intern};
 
-use crate::commands::encode_command;
+use crate::chunks::{Command, commands_of, needs_tokens};
+use crate::commands::{COMMAND_BYTES, encode_command};
 use crate::requests::RequestFields;
 use crate::round_trips::{Lease, RoundTrip, transfer};
 use crate::slots::key_slot;
@@ -16,12 +18,19 @@ use crate::{Object, Stop};
 /// `RECV_TIMEOUT_MS` of a connection: how long one `recv` may block.
 const RECV_TIMEOUT_MS: i64 = 2;
 
+/// Less than `CHUNK_BYTES_MAX`, so that the `FanOut` for a retry has all the commands.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+
+/// A node's address, the positions of its commands, and their encoding.
+type Share<'py, Payload> = (Object<'py>, Vec<usize>, Payload);
+
 #[pyclass(frozen, module = "pycluster.client.protocol.accelerator._native")]
 pub(crate) struct Transport {
     twin: Py<PyAny>,
     router: Py<PyAny>,
     slots: Py<PyAny>,
     refresh: Py<PyAny>,
+    tokens: Py<PyAny>,
     pools: Py<PyDict>,
     decodes: bool,
     reads_from_replicas: bool,
@@ -34,6 +43,7 @@ pub(crate) fn accelerate_transport(transport: &Object<'_>) -> PyResult<Transport
         twin: transport.clone().unbind(),
         slots: router.getattr("slots")?.unbind(),
         refresh: router.getattr("refresh")?.unbind(),
+        tokens: router.getattr("options")?.getattr("tokens")?.unbind(),
         pools: transport.getattr("pools")?.cast_into::<PyDict>()?.unbind(),
         decodes: router.getattr("options")?.getattr("decode_responses")?.is_truthy()?,
         reads_from_replicas: transport.getattr("reads_from_replicas")?.is_truthy()?,
@@ -76,8 +86,28 @@ impl Transport {
         }
     }
 
+    fn send_chunk<'py>(
+        &self,
+        requests: &Object<'py>,
+        now_ms: i64,
+        deadline_ms: &Object<'py>,
+    ) -> PyResult<Object<'py>> {
+        let (py, mut session) = (requests.py(), None);
+        let result = self.try_send_chunk(requests, &mut session, now_ms, deadline_ms);
+        if let Some(session) = session {
+            self.tokens.bind(py).call_method1(intern!(py, "release"), (session,))?;
+        }
+        match result {
+            Ok(outcome) => Ok(outcome),
+            Err(Stop::Raised(error)) => Err(error),
+            Err(Stop::Unsupported) => {
+                self.twin.bind(py).call_method1(intern!(py, "send_chunk"), (requests, now_ms, deadline_ms))
+            }
+        }
+    }
+
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        [&self.twin, &self.router, &self.slots, &self.refresh, self.pools.as_any()]
+        [&self.twin, &self.router, &self.slots, &self.refresh, &self.tokens, self.pools.as_any()]
             .into_iter()
             .try_for_each(|field| visit.call(field))
     }
@@ -131,14 +161,97 @@ impl Transport {
         let mut shares = Vec::new();
         for (address, positions) in groups.cast::<PyDict>()? {
             let payload = commands.call_method1(intern!(py, "join"), (&positions,))?;
-            shares.push((address, positions.cast::<PyList>()?.clone(), payload.cast::<PyBytes>()?.clone()));
+            shares.push((
+                address,
+                positions.extract()?,
+                PyBackedBytes::from(payload.cast::<PyBytes>()?.clone()),
+            ));
         }
-        let replies = fan_out.getattr(intern!(py, "replies"))?;
-        let (replies, binary) = (replies.cast::<PyList>()?, fan_out.getattr(intern!(py, "binary"))?);
+        let (replies, binary) =
+            (fan_out.getattr(intern!(py, "replies"))?, fan_out.getattr(intern!(py, "binary"))?);
+        let resume = |started| {
+            self.twin
+                .bind(py)
+                .call_method1(intern!(py, "resume_all"), (fan_out, started, now_ms, deadline_ms))
+        };
+        let failed =
+            self.exchange(&shares, replies.cast()?, now_ms, |position| binary.contains(position), resume)?;
+        Ok(failed.unwrap_or_else(|| PyList::empty(py).into_any()))
+    }
+
+    /// The caller releases the token session that is left in `session`.
+    fn try_send_chunk<'py>(
+        &self,
+        requests: &Object<'py>,
+        session: &mut Option<Object<'py>>,
+        now_ms: i64,
+        deadline_ms: &Object<'py>,
+    ) -> Result<Object<'py>, Stop> {
+        let py = requests.py();
+        self.check_ready(now_ms, deadline_ms)?;
+        let (commands, source) = (commands_of(requests)?, self.tokens.bind(py));
+        if needs_tokens(&commands, source)? {
+            let acquired = source.call_method1(intern!(py, "acquire"), (commands.len(),))?;
+            *session = (!acquired.is_none()).then_some(acquired);
+        }
+        let shares = self.encode_by_primary(py, &commands, session.as_ref())?;
+        let replies = PyList::new(py, commands.iter().map(|_| py.None()))?;
+        let resume = |started| {
+            let args = (requests, session.take(), &replies, started, now_ms, deadline_ms);
+            self.twin.bind(py).call_method1(intern!(py, "resume_chunk"), args)
+        };
+        let outcome =
+            self.exchange(&shares, &replies, now_ms, |position| Ok(commands[position].binary), resume)?;
+        Ok(outcome.unwrap_or_else(|| replies.into_any()))
+    }
+
+    fn encode_by_primary<'py>(
+        &self,
+        py: Python<'py>,
+        commands: &[Command<'py>],
+        session: Option<&Object<'py>>,
+    ) -> Result<Vec<Share<'py, Vec<u8>>>, Stop> {
+        let tokens = match session {
+            Some(session) => Some((
+                session.getattr(intern!(py, "id"))?,
+                session.getattr(intern!(py, "acknowledged"))?.extract()?,
+            )),
+            None => None,
+        };
+        let (table, mut shares, mut byte_count) = (self.table(py)?, Vec::<Share<'py, Vec<u8>>>::new(), 0);
+        for (position, command) in commands.iter().enumerate() {
+            // A slot has one address object. Equal copies for other slots would only take a second connection.
+            let address = primary_of(&table, &command.key)?;
+            let index = shares.iter().position(|share| share.0.is(&address)).unwrap_or(shares.len());
+            if index == shares.len() {
+                shares.push((address, Vec::new(), Vec::with_capacity(COMMAND_BYTES)));
+            }
+            let (_, positions, payload) = &mut shares[index];
+            let start = payload.len();
+            command.encode(payload, position, tokens.as_ref())?;
+            positions.push(position);
+            byte_count += payload.len() - start;
+            if byte_count > CHUNK_BYTES_MAX {
+                return Err(Stop::Unsupported);
+            }
+        }
+        Ok(shares)
+    }
+
+    /// Runs the round trips and stores their replies. If any are unfinished, returns the result of `resume`.
+    fn exchange<'py>(
+        &self,
+        shares: &[Share<'py, impl AsRef<[u8]>>],
+        replies: &Bound<'py, PyList>,
+        now_ms: i64,
+        is_binary: impl Fn(usize) -> PyResult<bool>,
+        resume: impl FnOnce(Vec<(Vec<usize>, Bound<'py, PyTuple>)>) -> PyResult<Object<'py>>,
+    ) -> Result<Option<Object<'py>>, Stop> {
+        let py = replies.py();
         let mut trips: Vec<RoundTrip<'_, 'py>> = Vec::with_capacity(shares.len());
-        for (address, _, payload) in &shares {
+        for (address, _, payload) in shares {
             match self.lease(address, now_ms) {
-                Ok(lease) => trips.push(RoundTrip::new(lease, payload.as_bytes())),
+                Ok(lease) => trips.push(RoundTrip::new(lease, payload.as_ref())),
                 Err(stop) => {
                     trips.iter_mut().try_for_each(RoundTrip::release)?;
                     return Err(stop);
@@ -146,29 +259,23 @@ impl Transport {
             }
         }
         transfer(py, &mut trips)?;
-        let (unfinished, mut parsed) = (PyList::empty(py), Vec::new());
-        for (trip, (_, positions, _)) in trips.iter_mut().zip(&shares) {
-            parsed.clear();
-            for position in positions {
-                let Some(reply) = trip.take_reply(self.decodes && !binary.contains(&position)?)? else {
-                    break;
-                };
-                replies.set_item(position.extract()?, &reply)?;
-                parsed.push(reply);
+        let mut unfinished = Vec::new();
+        for (trip, (_, positions, _)) in trips.iter_mut().zip(shares) {
+            let mut count = 0;
+            for &position in positions {
+                let Some(reply) = trip.take_reply(self.decodes && !is_binary(position)?)? else { break };
+                replies.set_item(position, reply)?;
+                count += 1;
             }
-            if parsed.len() == positions.len() && trip.is_drained() {
+            if count == positions.len() && trip.is_drained() {
                 trip.release()?;
             } else {
-                unfinished.append((positions, trip.progress(PyList::new(py, &parsed)?)?))?;
+                let parsed: PyResult<Vec<_>> =
+                    positions[..count].iter().map(|&at| replies.get_item(at)).collect();
+                unfinished.push((positions.clone(), trip.progress(PyList::new(py, parsed?)?)?));
             }
         }
-        if unfinished.is_empty() {
-            return Ok(unfinished.into_any());
-        }
-        Ok(self
-            .twin
-            .bind(py)
-            .call_method1(intern!(py, "resume_all"), (fan_out, unfinished, now_ms, deadline_ms))?)
+        Ok(if unfinished.is_empty() { None } else { Some(resume(unfinished)?) })
     }
 
     /// Checks that no node is known to be unresponsive, and that a blocking `recv` ends before the deadline.
@@ -190,12 +297,17 @@ impl Transport {
         let Some(key) = key.filter(|_| !self.reads_from_replicas) else {
             return Ok(self.router.bind(py).call_method1(intern!(py, "address_for_request"), (request,))?);
         };
-        let shard = self.table(py)?.cast_exact::<PyList>()?.get_item(key_slot(&key)?.into())?;
-        Ok(if shard.is_none() { shard } else { shard.getattr(intern!(py, "primary"))? })
+        primary_of(&self.table(py)?, &key)
     }
 
     fn lease<'py>(&self, address: &Object<'py>, now_ms: i64) -> Result<Lease<'py>, Stop> {
         let pool = self.pools.bind(address.py()).get_item(address)?.ok_or(Stop::Unsupported)?;
         Lease::acquire(pool, now_ms)?.ok_or(Stop::Unsupported)
     }
+}
+
+/// Returns the address of a key's primary, or `None`.
+fn primary_of<'py>(table: &Object<'py>, key: &Object<'py>) -> Result<Object<'py>, Stop> {
+    let shard = table.cast_exact::<PyList>()?.get_item(key_slot(key)?.into())?;
+    Ok(if shard.is_none() { shard } else { shard.getattr(intern!(table.py(), "primary"))? })
 }

@@ -194,11 +194,13 @@ def test_retried_writes_keep_their_tokens_and_order(servers, client):
     one, two = servers
     enable_tokens(servers, client)
     one.script = lambda _: b"-MOVED 5061 %b\r\n" % str(two.address).encode()
-    two.script = reply_sequence(b":1\r\n", b":2\r\n")
-    assert client.run_each([write_request("INCR", "bar"), write_request("DEL", "bar")]) == [1, 2]
-    assert one.received[-2:] == two.received[-2:]
+    two.script = reply_sequence(b":0\r\n", b":1\r\n", b":2\r\n")
+    read = read_request("STRLEN", "bar").replace(use_token=False)
+    assert client.run_each([read, write_request("INCR", "bar"), write_request("DEL", "bar")]) == [0, 1, 2]
+    assert one.received[-3:] == two.received[-3:]
     assert [command[0] for command in two.received[-2:]] == [b"ONCE", b"ONCE"]
-    assert len(client._executor.options.tokens._idle) == 1
+    (session,) = client._executor.options.tokens._idle
+    assert session.next_sequence > int(two.received[-1][2])
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl to create a certificate")
@@ -212,15 +214,16 @@ def test_accelerator_sends_over_tls_after_idleness_and_with_any_size(tmp_path, m
     ):
         assert client.get("k") == b"k"
         monkeypatch.delattr(Transport, "send")
-        monkeypatch.delattr(Transport, "send_all")
+        monkeypatch.delattr(Transport, "send_chunk")
         for name in (bytes(size) for size in (1, 16_384, 70_000, 6_000_000)):
             connection_to(client, client.primaries[0]).used_at_ms = 0
-            assert [client.get(name), *get(client, name, "k")] == [name, name, b"k"]
+            assert client.get(name) == name
+            assert get(client, name[:500_000], "k") == [name[:500_000], b"k"]
 
 
 def test_chunk_is_limited_in_bytes(client):
     requests = [write_request("SET", "k", bytes(CHUNK_BYTES_MAX // 2))] * 5
-    assert [len(FanOut.from_chunk(requests, start, client.options).commands) for start in (0, 4)] == [2, 1]
+    assert [len(FanOut.from_chunk(requests[start:], client.options).commands) for start in (0, 4)] == [2, 1]
 
 
 @pytest.mark.parametrize("backend", ["blocking", "asyncio", "trio"])

@@ -57,5 +57,5 @@ def load_blocking_recv() -> BlockingRecv | None:
 
 
 def accelerate_transport(transport: T) -> T:
-    """Return an object whose ``send`` and ``send_all`` behave like those of the given ``Transport``."""
+    """Return an object whose ``send`` methods behave like those of the given ``Transport``."""
     return transport
