@@ -23,7 +23,6 @@ from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
 from pycluster.client.patterns.cache.verification import HitVerifier, Results, verifiable_hits
 from pycluster.client.patterns.freshness.recording import check_plain_read
-from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,
@@ -31,6 +30,7 @@ from pycluster.client.patterns.steps.steps import (
     Sleep,
     Steps,
 )
+from pycluster.client.patterns.values.compare_and_set import Swap
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry
 from pycluster.runtime import clock
 

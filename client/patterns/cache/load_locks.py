@@ -19,7 +19,6 @@ import attrs
 
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, decode_failure
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.steps.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.steps import (
     Renewal,
@@ -31,6 +30,7 @@ from pycluster.client.patterns.steps.steps import (
     read_request,
     write_request,
 )
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
     Entry,
     LoadLock,

@@ -22,9 +22,9 @@ from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.tracker import Barrier, Feature, TransactionState
-from pycluster.client.patterns.steps.compare_and_set import Swap
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
+from pycluster.client.patterns.values.compare_and_set import Swap
 from pycluster.client.patterns.values.comparison import has_same_content
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry
 from pycluster.runtime import clock

@@ -16,10 +16,10 @@ from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.locks.shared_names import preserve_probed_lock, probe_lock
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet
 from pycluster.client.patterns.values.envelope import (
     ENVELOPE_BYTES_MAX,
     FLAG_COMPRESSED,

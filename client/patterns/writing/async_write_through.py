@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, Generic, TypedDict, TypeVar
 
 from pycluster.client.patterns.cache.async_cache import AsyncCache
-from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet
 from pycluster.client.patterns.writing.write_through_steps import write_through
 
 V = TypeVar("V")

@@ -12,8 +12,8 @@ from pycluster.client.patterns.cache.load_locks import POLL_INTERVAL_MS, wakeup_
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError
-from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, SendAll, Sleep, Steps
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 

@@ -24,7 +24,6 @@ from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.cache.unwritten import REPLACE_SCRIPT
-from pycluster.client.patterns.steps.compare_and_set import CompareAndSet
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,
@@ -34,6 +33,7 @@ from pycluster.client.patterns.steps.steps import (
     Sleep,
     WaitForEvent,
 )
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet
 from pycluster.client.patterns.values.envelope import Entry, parse_envelope
 from pycluster.client.patterns.values.serializers import JSON, Codec
 from pycluster.client.patterns.values.values import ValueCodec
