@@ -6,7 +6,7 @@ from typing import Any
 
 from django.core.cache import caches
 from django.test import TestCase, override_settings
-from support.django_cache_tests import CLUSTER_URL_VARIABLE
+from support.django_cache_settings import CLUSTER_URL_VARIABLE
 
 from pycluster.client.errors import ResponseError
 

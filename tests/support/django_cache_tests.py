@@ -1,43 +1,35 @@
-"""The runner and settings module for Django's cache backend tests. Used by `scripts/tools/django-cache`."""
+"""The runner for Django's cache backend tests. Used by `scripts/tools/django-cache`."""
 
 import os
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 from packages.memcached_server import MemcachedCluster, memcached
 from proxy.clusters import ProxiedCluster, proxied_cluster
+from support.django_cache_settings import (
+    BACKENDS,
+    CLUSTER_URL_VARIABLE,
+    LOCATION_VARIABLE,
+    REDIS_URL_VARIABLE,
+)
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-CLUSTER_URL_VARIABLE = "CLUSTER_URL_UNDER_TEST"
-LOCATION_VARIABLE = "MEMCACHED_PLACE"
-REDIS_URL_VARIABLE = "REDIS_URL_UNDER_TEST"
 KILL_INTERVAL_S = 2.0
-BACKENDS = ("PyMemcacheCache", "PyLibMCCache")
-
-DATABASES = {name: {"ENGINE": "django.db.backends.sqlite3"} for name in ("default", "other")}
-SECRET_KEY = "tests"
-USE_TZ = False
-CACHES = {
-    "default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"},
-    **{
-        name: {
-            "BACKEND": f"django.core.cache.backends.memcached.{name}",
-            "LOCATION": os.environ.get(LOCATION_VARIABLE, ""),
-        }
-        for name in BACKENDS
-    },
+TESTS = Path(__file__).parents[1]
+INTERPRETERS = {
+    "4.2": sys.executable,
+    "5.2": sys.executable,
+    "6.1": str(TESTS.parent / "build/python-3.14/bin/python"),
 }
-if REDIS_URL_VARIABLE in os.environ:
-    CACHES["redis"] = {
-        "BACKEND": "django.core.cache.backends.redis.RedisCache",
-        "LOCATION": os.environ[REDIS_URL_VARIABLE],
-    }
+"""The Python for each version of Django."""
+# The first label installs the app with the models.
+BACKEND_LABELS = ("cache.tests.DummyCacheTests.test_simple", "support.django_backend_suite")
 
 
 @contextmanager
@@ -83,16 +75,35 @@ def _killing_primaries(cluster: ProxiedCluster) -> Iterator[None]:
     print(f"killed {killer.result()} primaries during the tests")
 
 
+def _run_suite(python: str, suite: Path, labels: Iterable[str], variables: Mapping[str, str]) -> int:
+    """Run tests with the Django of the source distribution, instead of the installed version."""
+    command = [python, str(suite / "tests/runtests.py"), "--settings", "support.django_cache_settings"]
+    env = {**os.environ, **variables, "PYTHONPATH": f"{suite.absolute()}{os.pathsep}{TESTS}"}
+    return subprocess.run([*command, "--parallel", "1", *labels], env=env, check=False).returncode
+
+
+def _run_versions(suites: Path) -> int:
+    """Test our backend with each source distribution in `suites`, with and without the accelerator."""
+    statuses = {}
+    with _server("backend") as addresses:
+        for version, python in INTERPRETERS.items():
+            for implementation, pure_python in (("accelerator", "0"), ("pure Python", "1")):
+                variables = {**addresses, "PYCLUSTER_PURE_PYTHON": pure_python}
+                status = _run_suite(python, suites / version, BACKEND_LABELS, variables)
+                statuses[f"Django {version}, {implementation}"] = status
+    for title, status in statuses.items():
+        print(f"{title}: {'FAILED' if status else 'passed'}")
+    return int(any(statuses.values()))
+
+
 def main(suite: str, name: str = "pycluster") -> int:
     """Run the tests of a Django source distribution and return the exit status."""
+    if name == "versions":
+        return _run_versions(Path(suite))
     backends = [*BACKENDS, "RedisCache"] if name == "proxy" else BACKENDS
-    command = [sys.executable, str(Path(suite) / "tests/runtests.py"), "--settings", __spec__.name]
-    labels = [f"cache.tests.{backend}Tests" for backend in backends]
-    if name == "backend":  # the first label installs the app with the models
-        labels = ["cache.tests.DummyCacheTests.test_simple", "support.django_backend_suite"]
-    command += ["--parallel", "1", *labels]
+    labels = BACKEND_LABELS if name == "backend" else [f"cache.tests.{backend}Tests" for backend in backends]
     with _server(name) as addresses:
-        return subprocess.run(command, env={**os.environ, **addresses}, check=False).returncode
+        return _run_suite(sys.executable, Path(suite), labels, addresses)
 
 
 if __name__ == "__main__":
