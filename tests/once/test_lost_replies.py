@@ -255,6 +255,7 @@ def test_node_without_token_support_gets_plain_commands_on_a_new_connection(shel
         assert not tokens.is_usable()
 
     with ScriptedServer(answer) as server:
+        server.handshake_replies[b"CONFIG"] = b"*0\r\n"
         run(shell, scenario, server.address)
         assert [command[0] for command in server.received] == [b"MULTI", b"INCRBY"] * 2 + [b"EXEC"]
         assert server.connections == 2
