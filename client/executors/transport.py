@@ -88,10 +88,10 @@ class Transport:
             replies: list[Any] = [None] * len(requests)
             if not (failed := self._complete(replies, trips, now_ms, deadline_ms)):
                 return replies
-            fan_out = FanOut.from_chunk(requests, options)
+            fan_out = FanOut.from_chunk(requests, options.decode_responses, self.reads_from_replicas)
             fan_out.replies = replies
             return fan_out, None, failed
-        fan_out = FanOut.from_chunk(requests, options)
+        fan_out = FanOut.from_chunk(requests, options.decode_responses, self.reads_from_replicas)
         session = add_tokens(fan_out, options)
         failed = self.send_all(fan_out, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms))
         return self._outcome(fan_out, session, failed)
@@ -149,7 +149,7 @@ class Transport:
         deadline_ms: int,
     ) -> ChunkOutcome:
         """Complete a :meth:`send_chunk` that the accelerator has started."""
-        fan_out = FanOut.from_chunk(requests, self.router.options)
+        fan_out = FanOut.from_chunk(requests, self.router.options.decode_responses, self.reads_from_replicas)
         fan_out.replies = replies
         if session is not None:
             fan_out.with_token = frozenset(fan_out.token_eligible or ())

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import ResponseError, UnexpectedReplyError
-from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import READ, WRITE, Access
 from pycluster.client.protocol.request import KeyReads, Request, SplitParts
@@ -63,13 +62,13 @@ class FanOut:
         return cls(commands, lambda index: parts[index].request, token_count, operation.access)
 
     @classmethod
-    def from_chunk(cls, requests: Sequence[Request[Any]], options: ClientOptions) -> FanOut:
+    def from_chunk(cls, requests: Sequence[Request[Any]], decodes: bool, reads_from_replicas: bool) -> FanOut:
         """Encode as many of ``requests`` as fit into a chunk. Raises the same errors as ``resp.pack``."""
         if type(requests) is KeyReads:
             # With READ, a batch need not inspect each request for a token, but it could choose a replica.
-            access = READ if options.read_from is ReadFrom.PRIMARY else Access.IDEMPOTENT
+            access = Access.IDEMPOTENT if reads_from_replicas else READ
             commands = accelerator.pack_each("GET", requests.keys)
-            binary = range(len(commands)) if options.decode_responses else ()
+            binary = range(len(commands)) if decodes else ()
             return cls(commands, requests.__getitem__, 0, access, binary)
         commands, token_count, eligible, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
         if not is_plain and len(set(slots := commands.slots())) < len(slots):
@@ -77,7 +76,7 @@ class FanOut:
             commands, token_count, eligible, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
         fan_out = cls(commands, requests.__getitem__, token_count)
         fan_out.token_eligible = eligible
-        if options.decode_responses:
+        if decodes:
             fan_out.binary = {at for at in range(len(commands)) if requests[at].binary}
         if not is_plain:
             fan_out.decoded = [at for at in range(len(commands)) if requests[at].decode is not None]

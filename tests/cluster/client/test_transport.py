@@ -221,9 +221,9 @@ def test_accelerator_sends_over_tls_after_idleness_and_with_any_size(tmp_path, m
             assert get(client, name[:500_000], "k") == [name[:500_000], b"k"]
 
 
-def test_chunk_is_limited_in_bytes(client):
+def test_chunk_is_limited_in_bytes(implementation):
     requests = [write_request("SET", "k", bytes(CHUNK_BYTES_MAX // 2))] * 5
-    assert [len(FanOut.from_chunk(requests[start:], client.options).commands) for start in (0, 4)] == [2, 1]
+    assert [len(FanOut.from_chunk(requests[start:], False, False).commands) for start in (0, 4)] == [2, 1]
 
 
 @pytest.mark.parametrize("backend", ["blocking", "asyncio", "trio"])
