@@ -10,7 +10,7 @@ import attrs
 from attrs.validators import ge, gt, in_, instance_of, optional
 
 from pycluster.client.address import Address
-from pycluster.client.connections.timing import ConnectLatency
+from pycluster.client.connect_timing import ConnectLatency
 from pycluster.client.events import Event
 from pycluster.client.protocol.tokens import TokenSource
 from pycluster.client.unix_sockets import UnixSockets

@@ -12,6 +12,7 @@ import anyio
 import anyio.to_thread
 
 from pycluster.client.address import Address
+from pycluster.client.connect_timing import ConnectTimer
 from pycluster.client.connections.async_readiness import (
     unwrap_exception_group,
     wait_any,
@@ -22,7 +23,6 @@ from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
-from pycluster.client.connections.timing import ConnectTimer
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -53,7 +53,7 @@ class AsyncConnection(Channel):
     async def open(cls, address: Address, options: ClientOptions) -> AsyncConnection:
         """Connect and perform the handshake.
 
-        :class:`~pycluster.client.connections.timing.ConnectTimer` limits the attempt.
+        :class:`~pycluster.client.connect_timing.ConnectTimer` limits the attempt.
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.

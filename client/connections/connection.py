@@ -9,13 +9,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
+from pycluster.client.connect_timing import ConnectTimer
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
 from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
 from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
-from pycluster.client.connections.timing import ConnectTimer
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -76,7 +76,7 @@ class Connection(Channel):
     def open(cls, address: Address, options: ClientOptions, *, deadline_ms: int) -> Connection:
         """Connect and perform the handshake.
 
-        :class:`~pycluster.client.connections.timing.ConnectTimer` limits the attempt.
+        :class:`~pycluster.client.connect_timing.ConnectTimer` limits the attempt.
 
         Raises:
             ConnectionFailedError: the node is not listening, timed out, or refused the connection.

@@ -16,8 +16,8 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, Self
 
 from pycluster.client.address import Address
+from pycluster.client.connect_timing import ConnectLatency
 from pycluster.client.connections.readiness import WRITABLE, wait_ready
-from pycluster.client.connections.timing import ConnectLatency
 from pycluster.client.errors import ConnectionFailedError
 from pycluster.runtime import clock
 

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from pycluster.client.address import Address
+from pycluster.client.connect_timing import ConnectTimer
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.handshake import handshake_steps
-from pycluster.client.connections.timing import ConnectTimer
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
 from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.runtime.member_login import INTERNAL_USER, NONCE_DIGITS

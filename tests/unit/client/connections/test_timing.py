@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from pycluster.client import Address, ClientOptions
+from pycluster.client.connect_timing import ConnectLatency, ConnectTimer
 from pycluster.client.connections import dialing, timing
-from pycluster.client.connections.timing import ConnectLatency, ConnectTimer
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, Probe
 from pycluster.client.routing.router import Router
 
