@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pycluster.client import Address, ClientOptions
+from pycluster.client import Address, ClientOptions, connect_timing
 from pycluster.client.connect_timing import ConnectLatency, ConnectTimer
-from pycluster.client.connections import dialing, timing
+from pycluster.client.connections import dialing
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, Probe
 from pycluster.client.routing.router import Router
 
@@ -19,7 +19,7 @@ SEED, NODE = Address("cache.test", 1), Address("node.test", 1)
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Any:
     fake: Any = SimpleNamespace(now_ms=0, monotonic_ms=lambda: fake.now_ms)
-    for module in (timing, dialing):
+    for module in (connect_timing, dialing):
         monkeypatch.setattr(module, "clock", fake)
     return fake
 
