@@ -27,22 +27,26 @@ class AsyncObservedExecutor(AsyncExecutor):
         self, request: Request[Any], timeout_ms: int, retries_max: int | None = None
     ) -> Coroutine[Any, Any, Any]:
         if not self._telemetry.is_enabled():
-            return super().call(request, timeout_ms, retries_max)
+            return AsyncExecutor.call(self, request, timeout_ms, retries_max)  # `super` is slower
         return self._call_in_span(request, timeout_ms, retries_max)
 
     async def _call_in_span(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         with self._telemetry.trace_operation(command_name(request.args)):
             return await super().call(request, timeout_ms, retries_max)
 
-    async def call_each(
+    def call_chunk(
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
-    ) -> list[Any]:
+    ) -> Coroutine[Any, Any, Any]:
         if not self._telemetry.is_enabled():
-            return await super().call_each(requests, timeout_ms, retries_max)
-        with self._telemetry.trace_operation(
-            command_name(requests[0].args), batch_size=len(requests)
-        ) as errors:
-            replies = await super().call_each(requests, timeout_ms, retries_max)
+            return AsyncExecutor.call_chunk(self, requests, timeout_ms, retries_max)
+        return self._call_chunk_in_span(requests, timeout_ms, retries_max)
+
+    async def _call_chunk_in_span(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None
+    ) -> list[Any]:
+        name = command_name(requests[0].args)
+        with self._telemetry.trace_operation(name, batch_size=len(requests)) as errors:
+            replies = await super().call_chunk(requests, timeout_ms, retries_max)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
             return replies
 

@@ -26,22 +26,26 @@ class ObservedExecutor(Executor):
 
     def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         if not self._telemetry.is_enabled():
-            return super().call(request, timeout_ms, retries_max)
+            return Executor.call(self, request, timeout_ms, retries_max)  # `super` is slower
         return self._call_in_span(request, timeout_ms, retries_max)
 
     def _call_in_span(self, request: Request[Any], timeout_ms: int, retries_max: int | None) -> Any:
         with self._telemetry.trace_operation(command_name(request.args)):
             return super().call(request, timeout_ms, retries_max)
 
-    def call_each(
+    def call_chunk(
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None = None
-    ) -> list[Any]:
+    ) -> Any:
         if not self._telemetry.is_enabled():
-            return super().call_each(requests, timeout_ms, retries_max)
-        with self._telemetry.trace_operation(
-            command_name(requests[0].args), batch_size=len(requests)
-        ) as errors:
-            replies = super().call_each(requests, timeout_ms, retries_max)
+            return Executor.call_chunk(self, requests, timeout_ms, retries_max)
+        return self._call_chunk_in_span(requests, timeout_ms, retries_max)
+
+    def _call_chunk_in_span(
+        self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None
+    ) -> list[Any]:
+        name = command_name(requests[0].args)
+        with self._telemetry.trace_operation(name, batch_size=len(requests)) as errors:
+            replies = super().call_chunk(requests, timeout_ms, retries_max)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
             return replies
 

@@ -8,6 +8,7 @@ from typing import Any
 import attrs
 
 from pycluster.client.address import Address
+from pycluster.client.errors import ClusterError
 from pycluster.client.protocol.command_table import WRITE
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Request
@@ -81,6 +82,23 @@ class Attempt:
 
 
 @attrs.define(eq=False)
+class NodeAttempt:
+    """The first attempt of one node's commands of a :class:`FanOut`, at least one of which has no result.
+
+    Attributes:
+        node: The node, or None if the commands were not sent.
+        positions: The positions of the commands.
+        replies: The replies that have arrived, in order.
+        error: The reason why some replies are missing, or None.
+    """
+
+    node: Address | None
+    positions: list[int]
+    replies: list[Any]
+    error: ClusterError | None
+
+
+@attrs.define(eq=False)
 class NodeBatch:
     """The commands of a batch that go to one node in one round.
 
@@ -93,10 +111,6 @@ class NodeBatch:
     address: Address
     items: list[BatchItem | None] = attrs.field(factory=list)
     payloads: list[bytes] = attrs.field(factory=list)
-
-    def reply_count(self) -> int:
-        """Return the number of commands, each of which has one reply."""
-        return len(self.items)
 
     def binary_reply_flags(self) -> bytes:
         """Return, for each reply, 1 if its strings stay bytes and otherwise 0."""
@@ -140,9 +154,6 @@ class FanOutNodeBatch(NodeBatch):
     fan_out: FanOut = attrs.field(kw_only=True)
     positions: list[int] = attrs.field(kw_only=True)
 
-    def reply_count(self) -> int:
-        return len(self.positions)
-
     def in_slots_of(self, failed: list[int], replies: Sequence[Any]) -> tuple[list[int], list[Any]]:
         """Return the positions and replies of the commands that share a slot with those at ``failed``."""
         slots = self.fan_out.commands.slots()
@@ -154,14 +165,7 @@ class FanOutNodeBatch(NodeBatch):
         )
 
     def binary_reply_flags(self) -> bytes:
-        if binary := self.fan_out.binary:
-            return bytes([position in binary for position in self.positions])
-        return bytes(len(self.positions))
+        return self.fan_out.binary_flags(self.positions)
 
     def is_retry_safe(self) -> bool:
-        fan_out, with_token = self.fan_out, self.fan_out.with_token
-        if len(with_token) == len(fan_out.commands):
-            return True
-        return all(
-            position in with_token or fan_out.access_at(position) is not WRITE for position in self.positions
-        )
+        return self.fan_out.is_retry_safe(self.positions)

@@ -19,7 +19,6 @@ import attrs
 
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, decode_failure
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.steps.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.steps import (
     Renewal,
@@ -31,6 +30,7 @@ from pycluster.client.patterns.steps.steps import (
     read_request,
     write_request,
 )
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
     Entry,
     LoadLock,
@@ -51,6 +51,8 @@ LOCK_TTL_MS: Final = 60_000
 
 WAKEUP_TTL_MS: Final = 2_000
 """TTL of the wakeup message that signals the end of a load. Waiters poll again before it expires."""
+WAKEUP_BYTES_MAX: Final = 2**20
+"""The largest uncached value that a wakeup message passes to the waiters."""
 POLL_INTERVAL_MS: Final = 50
 
 RENEWABLE_PREFIX: Final = b"r"

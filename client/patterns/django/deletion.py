@@ -9,10 +9,10 @@ from typing import Any, Final
 from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
-from pycluster.client.patterns.django.near import changing
 from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request, write_request
+from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request
+from pycluster.client.patterns.values.envelope import is_multipart
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
@@ -65,22 +65,15 @@ class KeyDeletion:
 
     def delete_batch(self) -> Steps[None]:
         """Delete the selected keys among those added since the previous batch."""
-        keys = yield from self._take_batch()
-        yield from changing(
-            [encode(key).decode("utf-8", "surrogateescape") for key in keys], self._unlink(keys)
-        )
-
-    def _unlink(self, keys: list[Any]) -> Steps[None]:
-        # A command with several keys would fail while their slot is migrated key by key.
-        requests = [write_request("UNLINK", key) for key in keys]
-        replies = (yield SendAll(requests, any_order=True)) if keys else []
-        for reply in replies:
-            if isinstance(reply, Exception):
-                raise reply
+        batch = yield from self._take_batch()
+        keys = [encode(key).decode("utf-8", "surrogateescape") for key in batch]
+        has_parts = any(start and is_multipart(start) for start in batch.values())
+        replies = yield from self._values.delete(keys, may_have_parts=has_parts)
         # The parts of large values do not count.
         self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
 
-    def _take_batch(self) -> Steps[list[Any]]:
+    def _take_batch(self) -> Steps[dict[Any, bytes | None]]:
+        """Return the keys to delete, each with its first bytes."""
         matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
         keys = matched + unmatched
         starts = (yield from self._values.read_starts(keys)) if keys else []
@@ -92,7 +85,7 @@ class KeyDeletion:
         locks = yield from _find_custom_locks(
             [key for key, start in selected.items() if start and not is_encoded_value(start)]
         )
-        return [key for key in selected if key not in locks]
+        return {key: start for key, start in selected.items() if key not in locks}
 
     def _is_own_value(self, key: bytes | str, start: bytes | None) -> bool:
         if start is None:

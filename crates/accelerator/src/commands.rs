@@ -8,31 +8,28 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
 
-use crate::encoding::{push_argument, push_header, reserve};
-use crate::{Object, or_pure};
+use crate::encoding::{new_bytes, push_argument, push_header, reserve};
+use crate::{Object, Stop, or_pure};
 
 /// Number of arguments that an idempotency token adds to a command.
-const TOKEN_ARGS: usize = 4;
+pub(crate) const TOKEN_ARGS: usize = 4;
 
 /// Enough capacity for most commands, and small enough for the allocator's per-thread cache.
-const COMMAND_BYTES: usize = 1_000;
+pub(crate) const COMMAND_BYTES: usize = 1_000;
 
 #[pyfunction]
 pub(crate) fn pack_command<'py>(args: &Object<'py>) -> PyResult<Object<'py>> {
-    let fast = || {
-        let args = args.cast_exact::<PyTuple>()?;
-        let mut buffer = Vec::with_capacity(COMMAND_BYTES);
-        push_header(&mut buffer, b'*', args.len())?;
-        for argument in args.iter_borrowed() {
-            push_argument(&mut buffer, &argument)?;
-        }
-        // Unlike `PyBytes::new`, this raises `MemoryError` instead of panicking.
-        Ok(PyBytes::new_with(args.py(), buffer.len(), |target| {
-            target.copy_from_slice(&buffer);
-            Ok(())
-        })?)
-    };
+    let fast = || Ok(new_bytes(args.py(), &encode_command(args)?)?);
     or_pure(args.py(), fast(), "pack_command", (args,))
+}
+
+/// Encodes a tuple of arguments.
+pub(crate) fn encode_command(args: &Object<'_>) -> Result<Vec<u8>, Stop> {
+    let args = args.cast_exact::<PyTuple>()?;
+    let mut buffer = Vec::with_capacity(COMMAND_BYTES);
+    push_header(&mut buffer, b'*', args.len())?;
+    args.iter_borrowed().try_for_each(|argument| push_argument(&mut buffer, &argument))?;
+    Ok(buffer)
 }
 
 /// Encoded commands and their hash slots.
@@ -52,7 +49,10 @@ struct Command {
 impl PackedCommands {
     /// Creates an empty list with capacity for `count` short commands.
     pub fn with_capacity(count: usize) -> Self {
-        Self { buffer: Vec::with_capacity(count * 32), commands: Vec::with_capacity(count) }
+        Self {
+            buffer: Vec::with_capacity(COMMAND_BYTES.max(count * 32)),
+            commands: Vec::with_capacity(count),
+        }
     }
 
     /// Appends a command. `write_args` appends its `arg_count` encoded arguments to the buffer.
@@ -80,6 +80,10 @@ impl PackedCommands {
 impl PackedCommands {
     fn __len__(&self) -> usize {
         self.commands.len()
+    }
+
+    pub fn byte_count(&self) -> usize {
+        self.buffer.len()
     }
 
     fn slots(&self) -> Vec<Option<u16>> {
@@ -135,6 +139,8 @@ impl PackedCommands {
             *has_token.get_mut(position).ok_or_else(|| PyIndexError::new_err(position))? = true;
         }
         let (mut wrapped, mut digits) = (Self::with_capacity(self.commands.len()), itoa::Buffer::new());
+        let token_count = has_token.iter().filter(|&&has_token| has_token).count();
+        reserve(&mut wrapped.buffer, self.buffer.len() + token_count * (prefix.len() + 8 + suffix.len()))?;
         for (position, command) in self.commands.iter().enumerate() {
             let header_bytes = "*\r\n".len() + digits.format(command.arg_count).len();
             let args = &self.buffer[command.bytes.start + header_bytes..command.bytes.end];

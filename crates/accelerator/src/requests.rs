@@ -5,10 +5,11 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyDict, PyInt, PyTuple};
 use pyo3::{PyTraverseError, PyVisit};
 
+use crate::chunks::Command;
 use crate::commands::PackedCommands;
 use crate::encoding::push_argument;
 use crate::slots::key_slot;
-use crate::{Object, Stop};
+use crate::{Object, Stop, or_pure};
 
 /// The base class of `Request`. A Python class takes longer to construct, and [`pack_requests`] would
 /// need ten attribute lookups per request. Like the pure-Python class, it does not check the fields' types.
@@ -150,6 +151,49 @@ impl RequestFields {
         request_type.call1(PyTuple::new(request_type.py(), self.fields())?)
     }
 
+    /// Returns `args`, `key` and `binary`.
+    pub(crate) fn wire_fields<'py>(
+        &self,
+        py: Python<'py>,
+    ) -> Result<(Object<'py>, Option<Object<'py>>, bool), Stop> {
+        let bind = |field: &Field| field.as_ref().map(|value| value.bind(py).clone());
+        Ok((bind(&self.args).ok_or(Stop::Unsupported)?, bind(&self.key), is_true(py, &self.binary)?))
+    }
+
+    /// Converts a request that goes to the primary of its key, and has no decoder or script digest.
+    pub(crate) fn to_command<'py>(&self, py: Python<'py>) -> Result<Command<'py>, Stop> {
+        if self.decode.is_some() || self.noscript_fallback.is_some() || self.is_read(py)? {
+            return Err(Stop::Unsupported);
+        }
+        let (args, key, binary) = self.wire_fields(py)?;
+        Ok(Command {
+            args: Some(args.cast_exact::<PyTuple>()?.clone()),
+            key: key.ok_or(Stop::Unsupported)?,
+            binary,
+            needs_token: self.needs_token(write_access(py)?)?,
+            is_token_eligible: self.allows_token(py)?,
+        })
+    }
+
+    fn is_read(&self, py: Python<'_>) -> PyResult<bool> {
+        static READ: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let read = READ.import(py, "pycluster.client.protocol.command_table", "READ")?;
+        Ok(self.access.as_ref().is_some_and(|access| access.is(read)))
+    }
+
+    fn allows_token(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.key.is_some() && (self.use_token.is_none() || is_true(py, &self.use_token)?))
+    }
+
+    /// Appends the encoded command to `commands`.
+    fn pack_into(&self, py: Python<'_>, commands: &mut PackedCommands) -> Result<(), Stop> {
+        let args = self.args.as_ref().ok_or(Stop::Unsupported)?.bind(py).cast_exact::<PyTuple>()?;
+        let slot = self.key.as_ref().map(|key| key_slot(key.bind(py))).transpose()?;
+        commands.push(slot, args.len(), |buffer| {
+            args.iter_borrowed().try_for_each(|argument| push_argument(buffer, &argument))
+        })
+    }
+
     /// Returns whether the request is one non-blocking command for one shard.
     fn is_simple(&self, py: Python<'_>) -> PyResult<bool> {
         Ok(!(is_true(py, &self.prelude)?
@@ -185,19 +229,14 @@ pub(crate) fn pack_requests<'py>(
     py: Python<'py>,
     requests: &[RequestFields],
 ) -> Result<Option<PackedRequests<'py>>, Stop> {
-    static WRITE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let write = WRITE.import(py, "pycluster.client.protocol.command_table", "WRITE")?;
+    let write = write_access(py)?;
     let mut commands = PackedCommands::with_capacity(requests.len());
     let (mut binary, decoders, mut token_count) = (Vec::new(), PyDict::new(py), 0);
     for (position, request) in requests.iter().enumerate() {
         if !request.is_simple(py)? {
             return Ok(None);
         }
-        let args = request.args.as_ref().ok_or(Stop::Unsupported)?.bind(py).cast_exact::<PyTuple>()?;
-        let slot = request.key.as_ref().map(|key| key_slot(key.bind(py))).transpose()?;
-        commands.push(slot, args.len(), |buffer| {
-            args.iter_borrowed().try_for_each(|argument| push_argument(buffer, &argument))
-        })?;
+        request.pack_into(py, &mut commands)?;
         if is_true(py, &request.binary)? {
             binary.push(position);
         }
@@ -207,4 +246,38 @@ pub(crate) fn pack_requests<'py>(
         token_count += usize::from(request.needs_token(write)?);
     }
     Ok(Some((commands, binary, decoders, token_count)))
+}
+
+#[pyfunction]
+pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyResult<Object<'py>> {
+    let py = requests.py();
+    let fast = || {
+        let (write, mut commands) = (write_access(py)?, PackedCommands::with_capacity(requests.len()?));
+        let (mut token_count, mut is_plain, mut eligible) = (0, true, Some(Vec::new()));
+        for (position, request) in requests.try_iter()?.enumerate() {
+            let request = request?;
+            let request = request.cast::<RequestFields>()?.borrow();
+            request.pack_into(py, &mut commands)?;
+            token_count += usize::from(request.needs_token(write)?);
+            is_plain &= request.decode.is_none() && request.noscript_fallback.is_none();
+            if request.allows_token(py)? {
+                if request.is_read(py)? {
+                    eligible = None;
+                } else if let Some(positions) = &mut eligible {
+                    positions.push(position);
+                }
+            }
+            if commands.byte_count() >= bytes_max {
+                break;
+            }
+        }
+        Ok((commands, token_count, eligible, is_plain))
+    };
+    or_pure(py, fast(), "pack_chunk", (requests, bytes_max))
+}
+
+/// Returns `Access.WRITE`.
+fn write_access(py: Python<'_>) -> PyResult<&Object<'_>> {
+    static WRITE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    WRITE.import(py, "pycluster.client.protocol.command_table", "WRITE")
 }

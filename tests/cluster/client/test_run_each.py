@@ -56,7 +56,7 @@ def test_late_reply_is_not_given_to_a_later_command() -> None:
 
 
 def test_interruption_discards_connections_with_unread_replies(monkeypatch: pytest.MonkeyPatch) -> None:
-    def interrupt(*_args: object) -> None:
+    def interrupt(*_args: object, **_options: object) -> None:
         raise KeyboardInterrupt
 
     with ScriptedServer(echo) as one, ScriptedServer(echo) as two:
@@ -64,7 +64,8 @@ def test_interruption_discards_connections_with_unread_replies(monkeypatch: pyte
         with Cluster(*one.address, timeout_s=30, pool_size_max=1) as client:
             assert client.run_each(reads("a", "b")) == [b"a", b"b"]
             with monkeypatch.context() as patch:
-                patch.setattr(Connection, "read_expected", interrupt)
+                patch.setattr(client._executor, "_first_attempt", client._executor._transport)
+                patch.setattr(Connection, "read_replies", interrupt)
                 with pytest.raises(KeyboardInterrupt):
                     client.run_each(reads("foo", "bar"))
             assert client.run_each(reads("a", "b")) == [b"a", b"b"]
