@@ -15,7 +15,7 @@ import hiredis
 import trio
 
 from pycluster.cluster.map.cluster_map import MemberRecord
-from pycluster.cluster.messages.failures import Failure, classify_failure
+from pycluster.cluster.messages.failures import NO_COORDINATOR_FAILURES, Failure, classify_failure
 from pycluster.cluster.messages.membership import (
     AddNodesRequest,
     MembershipReply,
@@ -49,10 +49,14 @@ log = logging.getLogger(__name__)
 
 DECISION_TIMEOUT_S = 30.0
 """Timeout for the bus, which replies sooner than this unless a shard has to save its data."""
+COORDINATOR_WAIT_S = 10.0
 REDIRECT_GRACE_S = 1.0
 MAP_POLL_INTERVAL_S = 0.5
 START_TIMEOUT_S = 30.0
 """Timeout for new nodes to start serving."""
+
+_Change = AddNodesRequest | RemoveNodesRequest | MoveReplica
+"""These requests are idempotent."""
 
 
 class RefusedError(SupervisorError):
@@ -284,28 +288,34 @@ class Membership:
                 raise file_error(f"cannot delete the files of {plan.name}", exc) from exc
             remove_stale_sockets(self._tree.directory.path, [plan.port])
 
-    async def _request_change(self, request: AddNodesRequest | RemoveNodesRequest | MoveReplica) -> None:
-        """Send a membership change to the bus.
-
-        A bus that does not reply is restarted, because it is hung.
+    async def _request_change(self, request: _Change) -> None:
+        """Request a membership change, and repeat it while the coordinator restarts or is being replaced.
 
         Raises:
             RefusedError: the bus rejected the change.
-            SupervisorError: the restarted bus does not reply either.
+            SupervisorError: the bus does not reply, even after a restart.
         """
+        deadline = trio.current_time() + COORDINATOR_WAIT_S
+        problem = (await self._send_change(request)).problem
+        while classify_failure(problem) in NO_COORDINATOR_FAILURES and trio.current_time() < deadline:
+            await trio.sleep(MAP_POLL_INTERVAL_S)
+            problem = (await self._send_change(request)).problem
+        if classify_failure(problem) is Failure.NOT_APPLIED:
+            # The cluster map has changed, so `cluster.json` must not be rolled back.
+            log.warning("%s", problem)
+        elif problem:
+            raise RefusedError(problem)
+
+    async def _send_change(self, request: _Change) -> MembershipReply:
+        """Send a change to the bus. A bus that does not reply is restarted, because it is hung."""
         # The watchdog ends this wait if the bus hangs.
         timeout_s = DECISION_TIMEOUT_S + (PERSIST_TIMEOUT_S if isinstance(request, RemoveNodesRequest) else 0)
         try:
-            reply = await request_bus(self._tree.directory, request, MembershipReply, timeout_s)
+            return await request_bus(self._tree.directory, request, MembershipReply, timeout_s)
         except SupervisorError as exc:
             log.warning("restarting the bus, which is not responding: %s", exc.__cause__)
             await self._tree.restart_bus()
-            reply = await request_bus(self._tree.directory, request, MembershipReply, timeout_s)
-        if classify_failure(reply.problem) is Failure.NOT_APPLIED:
-            # The cluster map has changed, so `cluster.json` must not be rolled back.
-            log.warning("%s", reply.problem)
-        elif reply.problem:
-            raise RefusedError(reply.problem)
+            return await request_bus(self._tree.directory, request, MembershipReply, timeout_s)
 
 
 def _as_leaving(plans: Sequence[NodePlan]) -> list[NodePlan]:

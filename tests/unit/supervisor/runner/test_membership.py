@@ -16,6 +16,7 @@ from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.bus import process as bus
 from pycluster.bus.spec import BusSpec
+from pycluster.cluster.messages.constants import COORDINATOR_CLOSED_ERROR
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
@@ -26,6 +27,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig, Nod
 from pycluster.supervisor.directory.bus_state import write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
+from pycluster.supervisor.monitoring.connections.bus_watchdog import request_bus
 from pycluster.supervisor.monitoring.connections.probe import Target
 from pycluster.supervisor.monitoring.node_info import ClusterNodesEntry, NodeInfo
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -161,6 +163,21 @@ async def test_nodes_are_added_and_removed_without_leftovers(host: Host) -> None
         assert (host.configured, host.members) == ([*before, names[1]], {*before, names[1]})
         assert not host.directory.node_directory(plans[0]).exists()
         assert host.directory.node_directory(plans[1]).exists()
+
+
+async def test_change_is_repeated_if_the_coordinator_exits_before_its_reply(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    problems = [COORDINATOR_CLOSED_ERROR]
+
+    async def lose_first_reply(*args: Any) -> Any:
+        reply = await request_bus(*args)
+        return attrs.evolve(reply, problem=problems.pop()) if problems else reply
+
+    monkeypatch.setattr(membership, "request_bus", lose_first_reply)
+    async with host.supervised() as (members, _processes):
+        await members.add(new_node_plans(host))
+    assert (problems, len(host.members), host.members) == ([], 4, {*host.configured})
 
 
 async def test_full_disk_aborts_add_node_without_changes(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
