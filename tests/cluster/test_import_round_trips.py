@@ -59,6 +59,9 @@ class LockStep(PlainProgress):
             self._is_paused = True
             self._tasks.start_soon(self._release_rounds)
 
+    def report_from_thread(self, text: str) -> None:
+        trio.from_thread.run_sync(self.report, text)
+
     def stop_counting(self) -> None:
         self._is_paused = False
 
@@ -149,7 +152,7 @@ async def test_import_into_a_redis_port_pauses_for_at_most_15_round_trips(comman
             server = partial(Server, host="127.0.0.1", address_remap=relay.addresses.__getitem__)
             source, target = server(port=origin.address[1]), server(port=nodes[0], secret=config.secret)
             plan = PlainPortImportPlan(port=port, replace=False, cut_over=True, pause_ms=60_000)
-            report = partial(trio.from_thread.run_sync, relay.report)
+            report = relay.report_from_thread
             keys = await trio.to_thread.run_sync(import_into_plain_port, source, target, plan, report)
             tasks.cancel_scope.cancel()
         client.client_unpause()
