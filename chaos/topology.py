@@ -9,6 +9,7 @@ from pycluster.chaos.boot import record_holder
 from pycluster.chaos.hosts import load_persistent_state
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
@@ -92,7 +93,7 @@ class Topology:
         cluster_map = self.cluster_map
         member = cluster_map.members_by_id[node_id]
         if config := self._configs.get(member.host_id):
-            target = Target.for_node(config, config.host, member.port)
+            target = Target.for_node(config, _address(config), member.port)
         else:
             target = Target.for_node(next(iter(self._configs.values())), member.host, member.port)
         plain_port = cluster_map.shards_by_id[member.shard_id].plain_port
@@ -119,11 +120,11 @@ class Topology:
     def _shared_ports(self, host_id: str) -> list[Endpoint]:
         config = self._configs[host_id]
         endpoints = [
-            Endpoint(PortKind.PLAIN, Target.for_node(config, config.host, port), port)
+            Endpoint(PortKind.PLAIN, Target.for_node(config, _address(config), port), port)
             for port in config.port_numbers("plain")
         ]
         for each in memcached_records(config.open_ports):
-            target = Target.for_node(config, config.host, each.port)
+            target = Target.for_node(config, _address(config), each.port)
             endpoints.append(Endpoint(PortKind.MEMCACHED, target, each.plain_port, each.database))
         return endpoints
 
@@ -133,9 +134,14 @@ class Topology:
         return [
             Endpoint(
                 PortKind.MEMCACHED if each.is_memcached else PortKind.PROXY,
-                attrs.evolve(Target.for_node(config, config.host, each.port), secret=""),
+                attrs.evolve(Target.for_node(config, _address(config), each.port), secret=""),
                 each.plain_port,
                 each.database,
             )
             for each in proxy_records(config.open_ports)
         ]
+
+
+def _address(config: ClusterConfig) -> str:
+    """Return a host's `--bind` address, or the address that it detected when it joined with a wildcard."""
+    return (config.is_announce_host_detected and config.announce_host) or config.host

@@ -74,6 +74,7 @@ class Profile:
     """The configuration of a cluster. Events with the same profile share a cluster, unless it has zones.
 
     Attributes:
+        host_options: Further options for each host of a cluster without zones.
         zones: The zone of each host. A cluster with zones uses automatic placement.
         replicas: The replicas of each shard under automatic placement.
         disk_mb: The size of each host's tmpfs, or 0 to use the temporary directory's own file system.
@@ -86,6 +87,7 @@ class Profile:
     options: tuple[str, ...]
     plain_port_settings: str = ""
     hosts: int = 3
+    host_options: tuple[tuple[str, ...], ...] = ()
     zones: tuple[str, ...] = ()
     replicas: int = 0
     disk_mb: int = 64
@@ -136,6 +138,7 @@ SHIFTING = Profile(
 """A cache for the event `shift-sizes` alone, which therefore always gets a new cluster."""
 LONG_NODE_TIMEOUT = attrs.evolve(STORE, options=(*STORE.options, "--cluster-node-timeout", "20000"))
 """For faults that must stay below half the node timeout, even on a busy machine."""
+WILDCARD_JOINER = attrs.evolve(STORE, host_options=((), ("--bind", "*"), ()))
 PLACED = attrs.evolve(STORE, zones=("a", "b", "c"), replicas=1)
 REPLICA_PER_ZONE = attrs.evolve(STORE, hosts=4, zones=("a", "b", "c", "a"), replicas=2)
 """Accepts writes without zone `a`, which has half of the hosts."""
@@ -498,7 +501,9 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
             yield placed
         return
     if not capabilities.no_hosts:
-        with HostCluster(profile.hosts, options, spread=False, disk=disk) as cluster:
+        with HostCluster(
+            profile.hosts, options, spread=False, host_options=profile.host_options, disk=disk
+        ) as cluster:
             yield MultiHost(cluster)
         return
     with ExitStack() as stack:

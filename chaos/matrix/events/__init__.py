@@ -22,6 +22,7 @@ from pycluster.chaos.matrix.deployments import (
     SHIFTING,
     SNAPSHOTS,
     STORE,
+    WILDCARD_JOINER,
 )
 from pycluster.chaos.matrix.events import (
     connections,
@@ -248,7 +249,9 @@ EVENTS: Mapping[str, Event] = {
     "blackout-replica": _short_fault(partial(short_faults.black_out, host_index=1)),
     "reboot-host": _reboot(slice(1)),
     "reboot-late-network": _reboot(slice(1), fault=missing_address),
-    "reboot-late-interface": attrs.evolve(_reboot(slice(1)), act=network.reboot_with_late_interface),
+    "reboot-late-interface": attrs.evolve(
+        _reboot(slice(1)), act=network.reboot_with_late_interface, profile=WILDCARD_JOINER
+    ),
     **{
         f"reboot-clock-{name}": _reboot(slice(1), fault=partial(wrong_clock, offset_s=each), program=COMPILER)
         for name, each in CLOCK_OFFSETS_S.items()

@@ -61,7 +61,6 @@ def reboot_with_late_interface(stage: Stage) -> None:
     # A systemd unit repeats `--join` at every start.
     secret = str(first.directory.secret_file)
     options = ("--bind", "*", "--join", f"{first.name}:{BUS_PORT}", "--secret-file", secret)
-    host.start(*options)
     run_ip_commands(
         host.machine,
         "link add public up type veth peer name uplink",
