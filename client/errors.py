@@ -33,7 +33,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from pycluster.client.address import UNKNOWN_HOST, Address
@@ -378,6 +378,14 @@ def is_outcome_unknown(error: BaseException) -> bool:
     if isinstance(error, (DeadlineExceededError, NoAckError)):
         return error.maybe_executed
     return isinstance(error, (ConnectionLostError, ProtocolError))
+
+
+def raise_first_error(replies: Iterable[Any]) -> Any:
+    """Return the replies to a batch, unless one of them is an error."""
+    for reply in replies:
+        if isinstance(reply, Exception):
+            raise reply
+    return replies
 
 
 def maybe_executed(error: BaseException) -> bool:

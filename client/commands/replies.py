@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from pycluster.client.errors import raise_first_error
 from pycluster.client.protocol import accelerator
 
 Cast: TypeAlias = Callable[[Any], Any]
@@ -77,10 +78,7 @@ def item_results_decoder(cast: Cast = lambda result: result) -> Callable[[Any], 
     """Return a decoder for a list with one result per item. It raises the error of the first failed item."""
 
     def decode(reply: Any) -> list[Any]:
-        for result in reply:
-            if isinstance(result, Exception):
-                raise result
-        return [cast(result) for result in reply]
+        return [cast(result) for result in raise_first_error(reply)]
 
     return decode
 

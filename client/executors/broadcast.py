@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from pycluster.client.address import Address
 from pycluster.client.commands.scan_coverage import MigrationState
-from pycluster.client.errors import DeadlineExceededError, ResponseError
+from pycluster.client.errors import DeadlineExceededError, ResponseError, raise_first_error
 from pycluster.client.executors.executor import Executor
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import BroadcastRequest, Operation, Part, Request
@@ -75,9 +75,7 @@ def _wait_for_open_slots(executor: Executor, deadline_ms: int) -> tuple[_States,
     has_waited = False
     while True:
         states = _query_migration_states(executor)
-        for state in states.values():
-            if isinstance(state, Exception):
-                raise state
+        raise_first_error(states.values())
         if not any(isinstance(state, MigrationState) and state.has_open_slots for state in states.values()):
             return states, has_waited
         if clock.monotonic_ms() >= deadline_ms:

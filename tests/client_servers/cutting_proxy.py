@@ -15,6 +15,7 @@ class CuttingProxy:
         has_cut: Whether the last `cut` has happened.
         drops_after_cut: How many of the connections that follow a cut are closed at once.
         round_trips: How often a reply has followed a request.
+        request_bytes: The total size of the requests.
         reply_bytes: The total size of the replies.
     """
 
@@ -23,7 +24,7 @@ class CuttingProxy:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address: tuple[str, int] = self._listener.getsockname()
         self.has_cut = False
-        self.drops_after_cut = self.round_trips = self.reply_bytes = 0
+        self.drops_after_cut = self.round_trips = self.request_bytes = self.reply_bytes = 0
         self._direction, self._remaining, self._is_silent = "", 0, False
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -51,6 +52,8 @@ class CuttingProxy:
                 if source is server:
                     self.round_trips += direction == "request"
                     self.reply_bytes += len(data)
+                else:
+                    self.request_bytes += len(data)
                 direction, target = routes[source]
                 if direction == self._direction:
                     if len(data) > self._remaining:

@@ -17,8 +17,8 @@ from typing import Any, Final
 
 import attrs
 
+from pycluster.client.errors import raise_first_error
 from pycluster.client.patterns.cache.failures import NO_RESULT_MESSAGE, decode_failure
-from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.steps import (
     Renewal,
@@ -35,7 +35,7 @@ from pycluster.client.patterns.values.envelope import (
     Entry,
     LoadLock,
     equal_except_freshness,
-    parse_envelope,
+    parse_if_value,
     with_fresh_until,
     with_unique_id,
 )
@@ -154,15 +154,11 @@ class LoadLocks:
             return bool((yield Send(request)))
         return (yield from self.cas.replace(claim.key, current, claim.raw, LOCK_TTL_MS))
 
-    def mark_fresh(self, key: str, raw: bytes, fresh_ms: int) -> Steps[Claim | None]:
-        """Mark an old value as fresh for the duration of a refresh. Return None if another caller is
-        refreshing.
-        """
-        (claim,) = yield from self.mark_fresh_many([(key, raw, fresh_ms)])
-        return claim
-
     def mark_fresh_many(self, values: Sequence[tuple[str, bytes, int]]) -> Steps[list[Claim | None]]:
-        """Apply :meth:`mark_fresh` to several ``(key, raw, fresh_ms)`` tuples at once."""
+        """Mark each ``(key, raw, fresh_ms)`` as fresh for the duration of a refresh.
+
+        A claim is None if another caller is refreshing that value.
+        """
         now_ms = self._now_ms()
         # The ID distinguishes the claim from an equal value that is stored during the refresh.
         claims = [
@@ -210,9 +206,7 @@ class LoadLocks:
         """
         keys = [key for key, one in load_locks.items() if one.token.startswith(RENEWABLE_PREFIX)]
         replies = (yield SendAll([read_request("PTTL", key) for key in keys])) if keys else []
-        for reply in replies:
-            if isinstance(reply, Exception):
-                raise reply
+        raise_first_error(replies)
         return {
             key: max(0, remaining_ms + 1 - (LOCK_TTL_MS - HOLDER_TIMEOUT_MS))
             for key, remaining_ms in zip(keys, replies, strict=True)
@@ -247,8 +241,7 @@ class LoadLocks:
                 self._blocked.pop()
         if not isinstance(message, bytes):
             return None
-        opened = _try_open_envelope(message)
-        return opened if isinstance(opened, Entry) else decode_failure(message, variant)
+        return parse_if_value(message) or decode_failure(message, variant)
 
     def replace_claim(
         self, claim: Claim, value: bytes, ttl_ms: int, extra_requests: Sequence[Request[Any]]
@@ -262,8 +255,8 @@ class LoadLocks:
         """
         wakeups = claim.wakeup_commands()
         for _ in range(STORE_ATTEMPTS_MAX):
-            stored, *replies = yield from self.cas.replace_with_extra_requests(
-                claim.key, claim.raw, value, ttl_ms, [*wakeups, *extra_requests]
+            stored, *replies = yield from self.cas.execute(
+                [Swap(claim.key, claim.raw, value, ttl_ms)], [*wakeups, *extra_requests]
             )
             if stored:
                 break
@@ -285,14 +278,7 @@ class LoadLocks:
             extra_requests: Commands to send in the same batch.
         """
         wakeups = claim.wakeup_commands(message)
-        deleted, *replies = yield from self.cas.delete_with_extra_requests(
-            claim.key, claim.raw, [*wakeups, *extra_requests]
+        deleted, *replies = yield from self.cas.execute(
+            [Swap(claim.key, claim.raw)], [*wakeups, *extra_requests], cleanup=True
         )
         return bool(deleted), replies[len(wakeups) :]
-
-
-def _try_open_envelope(message: bytes) -> Entry | LoadLock | None:
-    try:
-        return parse_envelope(message)
-    except UnreadableValueError:
-        return None

@@ -502,8 +502,8 @@ class ReadThrough(LoadAndStore):
         outcome = claim = None
         try:
             assert seen.raw is not None
-            claim = yield from self.load_locks.mark_fresh(
-                request.key, seen.raw, request.policy.load_timeout_ms
+            (claim,) = yield from self.load_locks.mark_fresh_many(
+                [(request.key, seen.raw, request.policy.load_timeout_ms)]
             )
             if claim is None:
                 return None  # another process is refreshing, or the value was deleted

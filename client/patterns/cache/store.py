@@ -9,7 +9,7 @@ import attrs
 
 from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
-from pycluster.client.patterns.cache.tags import Tags, tags_of
+from pycluster.client.patterns.cache.tags import Tags, tags_in
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_UNWRITTEN, Entry, parse_envelope
@@ -39,7 +39,7 @@ class Store:
         if found.flags & FLAG_UNWRITTEN:
             if not (yield from unwritten.verify(self.prefix + key, found, clock.unix_ms())):
                 return default
-        elif found.tags and not (yield from tags_of(self.prefix, found).has_versions(found.tags)):
+        elif found.tags and not (yield from tags_in(self.prefix, found.tags).has_versions(found.tags)):
             return default
         complete = yield from self.values.reassemble(self.prefix + key, found)
         return default if complete is None else self.values.decode(complete)

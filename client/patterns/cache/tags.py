@@ -14,12 +14,11 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import NoPermissionError, UsageError
+from pycluster.client.errors import NoPermissionError, UsageError, raise_first_error
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies
 from pycluster.client.patterns.freshness.tracker import raise_errors
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH, create_versions
-from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.protocol.request import KeyReads, PackedRead, packed_read
 
 TAG_LIST_BYTES_MAX: Final = 65_535
@@ -145,14 +144,9 @@ class Tags:
 
     def invalidate(self) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
-        for reply in (yield SendAll([write_request("UNLINK", key, repeatable=True) for key in self.keys])):
-            if isinstance(reply, Exception):
-                raise reply
-
-
-def tags_of(prefix: str, entry: Entry) -> Tags:
-    """Return the tags of a stored value."""
-    return tags_in(prefix, entry.tags)
+        raise_first_error(
+            (yield SendAll([write_request("UNLINK", key, repeatable=True) for key in self.keys]))
+        )
 
 
 def tags_in(prefix: str, encoded: bytes) -> Tags:

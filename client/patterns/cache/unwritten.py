@@ -17,10 +17,16 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from pycluster.client.errors import ClusterError, NoPermissionError, ResponseError, WrongTypeError
-from pycluster.client.patterns.locks.shared_names import preserve_lock
+from pycluster.client.errors import (
+    ClusterError,
+    NoPermissionError,
+    ResponseError,
+    WrongTypeError,
+    raise_first_error,
+)
+from pycluster.client.patterns.locks.shared_names import preserve_lock, release_deleted_lock
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
-from pycluster.client.patterns.steps.scripts import Script
+from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import (
     FLAG_JOURNALED,
@@ -176,7 +182,7 @@ def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
     try:
         start = yield Send(request)
     except ResponseError as exc:
-        if not _is_refused(exc):
+        if not is_refused(exc):
             raise
         request = write_request("SET", key, envelope, "PX", ttl_ms, repeatable=True)
         try:
@@ -224,7 +230,7 @@ def settle(written: Mapping[str, EntryId], *, is_retired: bool) -> Steps[set[str
     """
     args = clock.unix_ms(), 0 if is_retired else _JOURNAL_NAME_TTL_MS
     requests = [_request(_SETTLE_SCRIPT, key, entry_id, *args) for key, entry_id in written.items()]
-    replies = _check((yield SendAll(requests)) if requests else [])
+    replies = raise_first_error((yield SendAll(requests)) if requests else [])
     return {key for key, is_cached in zip(written, replies, strict=True) if not is_cached}
 
 
@@ -261,10 +267,11 @@ def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
         requests += read_request("EXISTS", key), write_request("PEXPIRE", key, 0, "XX", repeatable=True)
     replies = yield SendAll(requests, cleanup)
     deleted, remaining = 0, []
-    for key, exists, is_deleted in zip(keys, replies[1::3], replies[2::3], strict=True):
+    for key, end, exists, is_deleted in zip(keys, replies[::3], replies[1::3], replies[2::3], strict=True):
         if is_deleted == 1:
             deleted += 1
-        elif isinstance(is_deleted, Exception) and not _is_refused(is_deleted):
+            yield from release_deleted_lock(key, end)
+        elif isinstance(is_deleted, Exception) and not is_refused(is_deleted):
             raise is_deleted
         elif exists != 0:
             remaining.append(key)
@@ -273,9 +280,9 @@ def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
         return deleted
     requests = [_DELETE_SCRIPT.request([key]).replace(use_token=None) for key in remaining]
     replies = yield SendAll(requests, cleanup)
-    if any(map(_is_refused, replies)):
+    if any(map(is_refused, replies)):
         replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in remaining], cleanup)
-    return deleted + sum(_check(replies))
+    return deleted + sum(raise_first_error(replies))
 
 
 def format_entry_id(entry_id: EntryId) -> str:
@@ -297,24 +304,9 @@ def _is_in_journal(journal_key: Any, entry_id: EntryId) -> Steps[bool]:
     return bool((yield Send(read_request("XRANGE", journal_key, stream_id, stream_id))))
 
 
-def _is_refused(reply: Any) -> bool:
-    """Return whether the user may not run a command, or the server lacks the command or its option."""
-    return isinstance(reply, NoPermissionError) or (
-        isinstance(reply, ResponseError)
-        and reply.message.startswith(("ERR unknown command", "ERR wrong number of arguments"))
-    )
-
-
 def _journal_name_key(key: str) -> str:
     return same_slot_key(key, ":journal")
 
 
 def _request(script: Script, key: str, entry_id: EntryId, *args: bytes | int) -> Request[Any]:
     return script.request([key, _journal_name_key(key)], _ENTRY_ID_STRUCT.pack(*entry_id), *args)
-
-
-def _check(replies: list[Any]) -> list[Any]:
-    for reply in replies:
-        if isinstance(reply, Exception):
-            raise reply
-    return replies

@@ -30,6 +30,7 @@ from pycluster.client.patterns.django.key_pattern import (
 )
 from pycluster.client.patterns.django.options import parse_options, split_location
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
@@ -185,7 +186,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         prefix, suffix = self._key_affixes(version)
         return escape_glob(prefix) + pattern + escape_glob(suffix)
 
-    def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[bytes | str]:
+    def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[str]:
         """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an
         outage.
         """
@@ -195,21 +196,17 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         if self._ignore_exceptions and not driver.run(is_available(driver.client.breaker, pattern)):
             return
         with self._suppress_outages():
-            yield from driver.client.scan_iter(pattern, count=itersize or DELETE_BATCH_SIZE, type=type)
+            yield from map(key_text, driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type))
 
-    async def _ascan(
-        self, pattern: str, itersize: int | None, type: str | None = None
-    ) -> AsyncIterator[bytes | str]:
+    async def _ascan(self, pattern: str, itersize: int | None, type: str | None = None) -> AsyncIterator[str]:
         if not self.enabled:
             return
         driver = CLIENTS.async_driver(self._config)
         if self._ignore_exceptions and not await driver.run(is_available(driver.client.breaker, pattern)):
             return
         with self._suppress_outages():
-            async for name in driver.client.scan_iter(
-                pattern, count=itersize or DELETE_BATCH_SIZE, type=type
-            ):
-                yield name
+            async for name in driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type):
+                yield key_text(name)
 
     def _start_deletion(self, pattern: str | KeyPattern) -> KeyDeletion:
         is_incomplete = isinstance(pattern, KeyPattern) and pattern.is_incomplete
@@ -259,7 +256,7 @@ def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:
     return [infer_key_pattern(cache.make_key, cache.version) for cache in caches]
 
 
-def _reject_if_hashed(key: bytes | str, hashed: KeyPattern) -> None:
+def _reject_if_hashed(key: str, hashed: KeyPattern) -> None:
     if hashed.matches(key):
         raise UsageError(
             f"a pattern cannot match {key!r}, because KEY_FUNCTION has hashed this long key; "

@@ -36,16 +36,14 @@ class ClusterCache(CachingBackend):
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
-        return self._run(
-            name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True, fail_fast=True
-        )
+        return self._run(name, self._values.add(name, value, self._ttl_ms(timeout)), True, fail_fast=True)
 
     async def aadd(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(
-            name, self._values.set(name, value, self._ttl_ms(timeout), condition="NX"), True, fail_fast=True
+            name, self._values.add(name, value, self._ttl_ms(timeout)), True, fail_fast=True
         )
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
@@ -107,7 +105,10 @@ class ClusterCache(CachingBackend):
         :meth:`invalidate` for ``tags``.
         """
         name = self.make_and_validate_key(key, version=version)
-        steps = self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags)
+        if nx or xx:
+            steps = self._values.set_if(name, value, self._ttl_ms(timeout), tags, exists=_must_exist(nx, xx))
+        else:
+            steps = self._values.set({name: value}, self._ttl_ms(timeout), tags)
         return self._run(name, steps, False, fail_fast=True)
 
     async def aset(
@@ -123,7 +124,10 @@ class ClusterCache(CachingBackend):
     ) -> bool:
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
-        steps = self._values.set(name, value, self._ttl_ms(timeout), condition=_nx_xx_flag(nx, xx), tags=tags)
+        if nx or xx:
+            steps = self._values.set_if(name, value, self._ttl_ms(timeout), tags, exists=_must_exist(nx, xx))
+        else:
+            steps = self._values.set({name: value}, self._ttl_ms(timeout), tags)
         return await self._arun(name, steps, False, fail_fast=True)
 
     def get_or_set(
@@ -147,7 +151,7 @@ class ClusterCache(CachingBackend):
         versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"")
         value = default() if callable(default) else default
         if versions:
-            self._run(name, self._values.set(name, value, ttl_ms, condition="NX", versions=versions), False)
+            self._run(name, self._values.add(name, value, ttl_ms, versions), False)
         return self.get(key, value, version)
 
     async def aget_or_set(
@@ -170,9 +174,7 @@ class ClusterCache(CachingBackend):
         versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"")
         value = default() if callable(default) else default
         if versions:
-            await self._arun(
-                name, self._values.set(name, value, ttl_ms, condition="NX", versions=versions), False
-            )
+            await self._arun(name, self._values.add(name, value, ttl_ms, versions), False)
         return await self.aget(key, value, version)
 
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
@@ -234,15 +236,15 @@ class ClusterCache(CachingBackend):
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        values = {self.make_and_validate_key(key, version=version): value for key, value in data.items()}
-        self._run(next(iter(values), ""), self._values.set_many(values, self._ttl_ms(timeout)), None)
+        values = {name: data[key] for name, key in self._make_full_keys(data, version).items()}
+        self._run(next(iter(values), ""), self._values.set(values, self._ttl_ms(timeout)), False)
         return []
 
     async def aset_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        values = {self.make_and_validate_key(key, version=version): value for key, value in data.items()}
-        await self._arun(next(iter(values), ""), self._values.set_many(values, self._ttl_ms(timeout)), None)
+        values = {name: data[key] for name, key in self._make_full_keys(data, version).items()}
+        await self._arun(next(iter(values), ""), self._values.set(values, self._ttl_ms(timeout)), False)
         return []
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
@@ -281,7 +283,7 @@ class ClusterCache(CachingBackend):
         self._check_no_hashed_keys(version)
         for name in self._scan(self._make_scan_pattern(search, version), itersize):
             if not is_part_key(name):
-                yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
+                yield name.removeprefix(prefix).removesuffix(suffix)
 
     async def aiter_keys(
         self, search: str = "*", itersize: int | None = None, version: int | None = None
@@ -292,7 +294,7 @@ class ClusterCache(CachingBackend):
         await self._acheck_no_hashed_keys(version)
         async for name in self._ascan(self._make_scan_pattern(search, version), itersize):
             if not is_part_key(name):
-                yield _to_str(name).removeprefix(prefix).removesuffix(suffix)
+                yield name.removeprefix(prefix).removesuffix(suffix)
 
     def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
         """Delete the keys that match a pattern, such as ``"user:7:*"``, except locks. Return their number."""
@@ -395,14 +397,10 @@ class ClusterCache(CachingBackend):
         )
 
 
-def _to_str(name: bytes | str) -> str:
-    return name if isinstance(name, str) else name.decode("utf-8", "surrogateescape")
-
-
-def _nx_xx_flag(nx: bool, xx: bool) -> str:
+def _must_exist(nx: bool, xx: bool) -> bool:
     if nx and xx:
         raise UsageError("nx and xx are mutually exclusive")
-    return "NX" if nx else "XX" if xx else ""
+    return xx
 
 
 def _round_to_seconds(remaining_ms: int | None) -> int | None:

@@ -22,6 +22,7 @@ from pycluster.client.patterns.cache.cached_function import (
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
+from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
@@ -80,14 +81,13 @@ class CachingBackend(Backend):
 
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
-        self._run(self._tag_key(tag), self._values.invalidate((tag, *tags)), None)
+        invalid = Tags.of(self._values.tag_prefix, (tag, *tags))
+        self._run(invalid.keys[0], self._values.invalidate(invalid), None)
 
     async def ainvalidate(self, tag: str, *tags: str) -> None:
         """Async version of :meth:`invalidate`."""
-        await self._arun(self._tag_key(tag), self._values.invalidate((tag, *tags)), None)
-
-    def _tag_key(self, tag: str) -> str:
-        return f"{self._values.tag_prefix}tag:{tag}"
+        invalid = Tags.of(self._values.tag_prefix, (tag, *tags))
+        await self._arun(invalid.keys[0], self._values.invalidate(invalid), None)
 
 
 class DjangoCached(DecoratedFunction, Generic[P, R]):

@@ -12,7 +12,6 @@ from pycluster.client.patterns.django.key_pattern import KeyPattern
 from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request
-from pycluster.client.patterns.values.envelope import is_multipart
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
@@ -50,12 +49,12 @@ class KeyDeletion:
         self._pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         self.glob: Final = self._pattern.glob
         self._values, self._make_key, self._other_caches = values, make_key, other_caches
-        self._matched: list[Any] = []
-        self._unmatched: list[Any] = []
+        self._matched: list[str] = []
+        self._unmatched: list[str] = []
         self._ambiguous: str | None = None
         self._deleted = 0
 
-    def add(self, key: bytes | str) -> bool:
+    def add(self, key: str) -> bool:
         """Add a result of the scan, and return whether a batch is full."""
         if self._pattern.matches(key):
             self._matched.append(key)
@@ -65,15 +64,13 @@ class KeyDeletion:
 
     def delete_batch(self) -> Steps[None]:
         """Delete the selected keys among those added since the previous batch."""
-        batch = yield from self._take_batch()
-        keys = [encode(key).decode("utf-8", "surrogateescape") for key in batch]
-        has_parts = any(start and is_multipart(start) for start in batch.values())
-        replies = yield from self._values.delete(keys, may_have_parts=has_parts)
+        keys = yield from self._take_batch()
+        replies = yield from self._values.delete(keys)
         # The parts of large values do not count.
         self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
 
-    def _take_batch(self) -> Steps[dict[Any, bytes | None]]:
-        """Return the keys to delete, each with its first bytes."""
+    def _take_batch(self) -> Steps[list[str]]:
+        """Return the keys to delete."""
         matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
         keys = matched + unmatched
         starts = (yield from self._values.read_starts(keys)) if keys else []
@@ -85,18 +82,17 @@ class KeyDeletion:
         locks = yield from _find_custom_locks(
             [key for key, start in selected.items() if start and not is_encoded_value(start)]
         )
-        return {key: start for key, start in selected.items() if key not in locks}
+        return [key for key in selected if key not in locks]
 
-    def _is_own_value(self, key: bytes | str, start: bytes | None) -> bool:
+    def _is_own_value(self, key: str, start: bytes | None) -> bool:
         if start is None:
             return False
         if is_part_key(key) or is_encoded_value(start):
             return True
         if is_integer(start):
-            name = encode(key).decode("utf-8", "surrogateescape")
-            if self._make_key(name) == name:
+            if self._make_key(key) == key:
                 return True
-            self._ambiguous = name
+            self._ambiguous = key
         return False
 
     def finish(self) -> int:
@@ -109,7 +105,7 @@ class KeyDeletion:
         return self._deleted
 
 
-def _may_be_lock(key: bytes | str, start: bytes | None) -> bool:
+def _may_be_lock(key: str, start: bytes | None) -> bool:
     """Return whether a key holds a lock's token, or is missing: a released lock may be acquired again."""
     if start is None:
         return False

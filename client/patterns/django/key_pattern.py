@@ -31,10 +31,9 @@ class KeyPattern(NamedTuple):
     regex: re.Pattern[str] | None = None
     is_incomplete: bool = False
 
-    def matches(self, key: bytes | str) -> bool:
+    def matches(self, key: str) -> bool:
         """Return whether a key returned by SCAN belongs to the cache."""
-        text = key if isinstance(key, str) else key.decode("utf-8", "surrogateescape")
-        return self.regex is None or self.regex.fullmatch(text) is not None
+        return self.regex is None or self.regex.fullmatch(key) is not None
 
 
 def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern:
@@ -56,7 +55,7 @@ def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyP
     forms, samples = set(), []
     for ending in _SAMPLE_KEY_SUFFIXES:
         keys = [make_key(f"{digit}{ending}", one) for digit in range(10) for one in versions]
-        is_embedded = all(re.fullmatch(template, key, re.DOTALL) for key in keys)
+        is_embedded = all(map(re.compile(template, re.DOTALL).fullmatch, keys))
         forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_key_regex(keys))
         samples += keys
     glob = escape_glob(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths

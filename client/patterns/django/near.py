@@ -7,28 +7,24 @@ waits for a tracking connection. A copy holds bytes, which each caller deseriali
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.tags import Tags, tags_of
+from pycluster.client.patterns.cache.tags import Tags, tags_in
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.state import Client, Decode, NearSettings, PendingCopy
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
     FOREVER_MS,
     MAGIC,
-    parse_if_tagged,
+    parse_if_value,
     plain_header,
-    stored_tags,
 )
 from pycluster.client.protocol.resp import encode
-
-R = TypeVar("R")
 
 HOT_READS_PER_S_DEFAULT: Final = 2
 COPY_BYTES_MAX: Final = 256 * 1_024
@@ -60,14 +56,6 @@ def drop_copies(keys: Collection[str]) -> None:
             near.drop(keys)
 
 
-def changing(keys: Collection[str], steps: Steps[R]) -> Steps[R]:
-    """Run ``steps``, and then call :func:`drop_copies`."""
-    try:
-        return (yield from steps)
-    finally:
-        drop_copies(keys)
-
-
 class SharedNearCache(NearCache):
     """A near cache that is always active. The copy of a key is an integer's digits or a plain envelope."""
 
@@ -91,10 +79,10 @@ class SharedNearCache(NearCache):
             return
         entry, tags = None, self._untagged
         if raw[0] == MAGIC:
-            entry = parse_if_tagged(raw, stored_tags(raw))
+            entry = parse_if_value(raw)
             if entry is None or entry.flags & ~FLAG_COMPRESSED or entry.fresh_until_ms != FOREVER_MS:
                 return
-            tags = tags_of(tags.prefix, entry)
+            tags = tags_in(tags.prefix, entry.tags)
         elif not raw.removeprefix(b"-").isdigit():
             return
 

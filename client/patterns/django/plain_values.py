@@ -9,17 +9,28 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import NoPermissionError, ResponseError, WrongTypeError, error_from_reply
-from pycluster.client.patterns.cache.tags import Tags, tags_in, tags_of
-from pycluster.client.patterns.django.near import SharedNearCache, changing, drop_copies
+from pycluster.client.errors import (
+    ClusterError,
+    NoPermissionError,
+    ResponseError,
+    WrongTypeError,
+    error_from_reply,
+    raise_first_error,
+)
+from pycluster.client.patterns.cache.tags import Tags, tags_in
+from pycluster.client.patterns.django.near import SharedNearCache, drop_copies
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
-from pycluster.client.patterns.locks.shared_names import preserve_probed_lock, probe_lock
+from pycluster.client.patterns.locks.shared_names import (
+    preserve_probed_lock,
+    probe_lock,
+    release_deleted_lock,
+)
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.scripts import Script
+from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
-from pycluster.client.patterns.values.compare_and_set import CompareAndSet
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
     ENVELOPE_BYTES_MAX,
     FLAG_COMPRESSED,
@@ -32,13 +43,12 @@ from pycluster.client.patterns.values.envelope import (
     is_multipart,
     pack_envelope,
     parse_envelope,
-    parse_if_tagged,
+    parse_if_value,
     plain_header,
     stored_tags,
 )
 from pycluster.client.patterns.values.parts import free_parts, part_keys, read_references
 from pycluster.client.patterns.values.values import ValueCodec
-from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import KeyReads, Request
 
@@ -53,6 +63,20 @@ return total
 """
 )
 """Returns a large total as a string, because Lua's numbers are doubles."""
+_DELETE_SCRIPT: Final = Script(
+    f"""
+local head = redis.pcall('GETRANGE', KEYS[1], 0, 32)
+if #head < {HEADER_BYTES} then return redis.call('UNLINK', KEYS[1]) end
+if head:byte(1) == {MAGIC} then
+    local tag_bytes = head:byte({HEADER_BYTES - 1}) * 256 + head:byte({HEADER_BYTES})
+    if tag_bytes == 0 and head:byte(3) <= {FLAG_COMPRESSED} then return redis.call('UNLINK', KEYS[1]) end
+    head = redis.call('GETRANGE', KEYS[1], 0, tag_bytes + 63)
+end
+redis.call('UNLINK', KEYS[1])
+return head
+"""
+)
+"""Returns the number of deleted keys, or the value's start with all its tags and any reference to parts."""
 _PERSISTENT_TAG_TTL_MS: Final = 50 * 365 * 86_400_000
 """The TTL of the tags of a value that never expires."""
 _PLAIN_HEADERS: Final = frozenset(plain_header(code) for code in range(256) if code != ord("l"))
@@ -62,10 +86,15 @@ _COMPRESSED_HEADERS: Final = frozenset(
 )
 _INTEGER_BYTES_MAX: Final = len(str(-(2**63)))
 _DELETED_START_BYTES: Final = 900
-"""How much ``delete`` reads of a value, to report whether its tags were valid."""
+"""How much ``delete`` reads of a value without a script, to report whether its tags were valid."""
 _UNREADABLE_KEYS_MAX: Final = 64
 _START_BYTES: Final = 33
 """Longer than an integer, the header of an envelope, and a lock's token."""
+
+
+@attrs.define
+class _Encoded:
+    raw: bytes
 
 
 @attrs.define(eq=False)
@@ -86,6 +115,9 @@ class PlainValues:
     _unreadable: deque[str] = attrs.field(factory=lambda: deque(maxlen=_UNREADABLE_KEYS_MAX), init=False)
     """The latest keys whose values failed to decode. ``add`` replaces them even if their header is valid."""
     _may_probe_locks: bool = attrs.field(default=True, init=False)
+    _may_run_scripts: bool = attrs.field(default=True, init=False)
+    _has_seen_parts: bool = attrs.field(default=False, init=False)
+    """Whether this process has read a value that an earlier release split. Writes then check for parts."""
 
     def decode_plain(self, raw: object) -> Any:
         """Decode a reply to GET that needs no steps. Otherwise return ``MISSING``: see :meth:`resolve`."""
@@ -151,70 +183,68 @@ class PlainValues:
     def _valid_entry(self, raw: bytes) -> Steps[Entry | None]:
         """Parse an envelope. Return None for a load lock, a cached exception or an invalidated value."""
         entry = parse_envelope(raw)
+        if is_multipart(raw):
+            self._has_seen_parts = True
         if not isinstance(entry, Entry) or entry.flags & FLAG_ERROR:
             return None
-        is_valid = not entry.tags or (yield from tags_of(self.tag_prefix, entry).has_versions(entry.tags))
+        is_valid = not entry.tags or (
+            yield from tags_in(self.tag_prefix, entry.tags).has_versions(entry.tags)
+        )
         return entry if is_valid else None
 
     def tag_versions(self, tags: Iterable[str], ttl_ms: int | None) -> Steps[bytes]:
-        """Return the current versions of tags, for :meth:`set`. Raises UsageError for an invalid name."""
+        """Return the current versions of tags, for :meth:`add`. Raises UsageError for an invalid name."""
         return Tags.of(self.tag_prefix, tags).ensure_versions(_tag_ttl_ms(ttl_ms))
 
-    def invalidate(self, tags: Iterable[str]) -> Steps[None]:
-        """Invalidate all values that have any of these tags. Raises UsageError for an invalid name."""
-        invalid = Tags.of(self.tag_prefix, tags)
-        return changing(invalid.keys, invalid.invalidate())
+    def invalidate(self, tags: Tags) -> Steps[None]:
+        """Invalidate all values that have any of these tags."""
+        try:
+            yield from tags.invalidate()
+        finally:
+            drop_copies(tags.keys)
 
     def set(
-        self,
-        key: str,
-        value: Any,
-        ttl_ms: int | None,
-        *,
-        condition: str = "",
-        tags: Iterable[str] = (),
-        versions: bytes = b"",
+        self, values: Mapping[str, Any], ttl_ms: int | None, tags: Iterable[str] = (), condition: str = ""
     ) -> Steps[bool]:
-        """Set a key and return whether it was set. With a TTL of 0, the key is deleted or left unset.
+        """Set keys, and return whether all were set. Locks with the same names remain held.
 
         Args:
-            key: The key.
-            value: The value.
-            ttl_ms: The TTL, or None for no expiry.
-            condition: ``NX`` to set the key only if it does not exist, ``XX`` only if it does.
-            tags: The value's tags.
-            versions: Instead of ``tags``, their versions from before the value was computed.
+            values: The value of each key.
+            ttl_ms: The TTL, None for no expiry, or 0 to delete the keys.
+            tags: The values' tags.
+            condition: ``XX`` to set only the keys that exist.
         """
-        if condition == "NX":
-            check_plain_read(key)
-        if condition == "XX" and not (yield from self.exists(key)):
-            return False
         if ttl_ms == 0:
-            if condition == "NX":
-                return not (yield from self.exists(key))
-            return any((yield from self.delete([key]))) or not condition
-        if tags:
-            versions = yield from self.tag_versions(tags, ttl_ms)
-        raw = self.encode(value, versions)
-        if condition == "NX":
-            return (yield from changing([key], self._add(key, raw, ttl_ms)))
-        return (yield from changing([key], self._overwrite({key: raw}, ttl_ms, condition)))
-
-    def _overwrite(self, values: Mapping[str, bytes], ttl_ms: int | None, condition: str = "") -> Steps[bool]:
-        """Store encoded values, and return whether all were set. Locks with the same names remain held."""
-        options, count = _set_options(ttl_ms, condition), len(values)
-        requests, access = read_references(values), WRITE if condition else IDEMPOTENT
-        for key, raw in values.items():
+            return all((yield from self.delete(values))) or not condition
+        versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
+        options, access = _set_options(ttl_ms, condition), WRITE if condition else IDEMPOTENT
+        requests = read_references(values) if self._has_seen_parts else []
+        first = len(requests)
+        for key, value in values.items():
+            raw = value.raw if type(value) is _Encoded else self.encode(value, versions)
             requests.append(Request(("SET", key, raw, *options), key, access, None, True))
+        end = len(requests)
         if self._may_probe_locks:
             requests += map(probe_lock, values)
-        replies = yield SendAll(requests)
-        references, stored, probes = replies[:count], replies[count : 2 * count], replies[2 * count :]
+        try:
+            replies = yield SendAll(requests)
+        finally:
+            drop_copies(values)
+        stored, probes = replies[first:end], replies[end:]
         if any(probes):
             yield from self._preserve_locks(zip(values, stored, probes, strict=True))
-        _raise_errors(stored)
-        yield from free_parts(values, references)
-        return all(stored)
+        raise_first_error(stored)
+        if first:
+            yield from free_parts(values, replies[:first])
+        return None not in stored
+
+    def set_if(
+        self, key: str, value: Any, ttl_ms: int | None, tags: Iterable[str], *, exists: bool
+    ) -> Steps[bool]:
+        """Set a key only if it has a valid value, or only if it has none. Return whether it was set."""
+        if exists:
+            return (yield from self.exists(key)) and (yield from self.set({key: value}, ttl_ms, tags, "XX"))
+        return (yield from self.add(key, value, ttl_ms, (yield from self.tag_versions(tags or (), ttl_ms))))
 
     def _preserve_locks(self, writes: Iterable[tuple[str, Any, Any]]) -> Steps[None]:
         """Preserve the overwritten locks, given each key with the replies to its SET and its probe."""
@@ -228,14 +258,21 @@ class PlainValues:
                 self._may_probe_locks = False
                 return
 
-    def _add(self, key: str, raw: bytes, ttl_ms: int | None) -> Steps[bool]:
-        request = write_request("SET", key, raw, *_set_options(ttl_ms, "NX"))
-        start, stored = yield SendAll([_read_before_write(key), request])
+    def add(self, key: str, value: Any, ttl_ms: int | None, versions: bytes = b"") -> Steps[bool]:
+        """Set a missing key, and return whether it was missing. See :meth:`tag_versions` for ``versions``."""
+        check_plain_read(key)
+        if ttl_ms == 0:
+            return not (yield from self.exists(key))
+        request = write_request("SET", key, self.encode(value, versions), *_set_options(ttl_ms, "NX"))
+        try:
+            start, stored = yield SendAll([_read_start(key), request])
+            if stored is None and (not self._is_plain(start) or key in self._unreadable):
+                stored = yield from self._replace_unreadable(key, request)
+        finally:
+            drop_copies((key,))
         if isinstance(stored, Exception):
             raise stored
-        if stored or (self._is_plain(start) and key not in self._unreadable):
-            return bool(stored)
-        return (yield from self._replace_unreadable(key, request))
+        return bool(stored)
 
     def _is_plain(self, start: object) -> bool:
         """Return whether a reply starts a value that has no tags, no parts and a known serializer."""
@@ -245,8 +282,8 @@ class PlainValues:
             return self.values.codec.can_load(start[3])
         return is_integer(start)
 
-    def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[bool]:
-        """Delete a value that :meth:`get` treats as missing, and retry the ``SET NX`` command."""
+    def _replace_unreadable(self, key: str, set_request: Request[Any]) -> Steps[Any]:
+        """Delete a value that :meth:`get` treats as missing, and return the reply to another ``SET NX``."""
         try:
             raw = yield Send(read_request("GET", key))
             if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(raw):
@@ -257,10 +294,8 @@ class PlainValues:
             log.debug("replacing %s: %s", key, exc)
         except WrongTypeError:
             return False
-        _, stored = yield from self._cas.delete_with_extra_requests(key, raw, [set_request])
-        if isinstance(stored, Exception):
-            raise stored
-        return bool(stored)
+        _, stored = yield from self._cas.execute([Swap(key, raw)], [set_request], cleanup=True)
+        return stored
 
     def move(self, key: str, new_key: str, ttl_ms: int | None) -> Steps[bool]:
         """Move a value together with its tags, and return whether it exists."""
@@ -272,50 +307,35 @@ class PlainValues:
             return False
         if value is MISSING:
             return False
-        has_parts = is_multipart(raw)
         if not self._is_plain(raw):
-            if (entry := _tagged_entry(raw)) is not None:
-                yield from tags_of(self.tag_prefix, entry).ensure_versions(_tag_ttl_ms(ttl_ms))
+            if (entry := parse_if_value(raw)) is not None:
+                yield from tags_in(self.tag_prefix, entry.tags).ensure_versions(_tag_ttl_ms(ttl_ms))
             raw = self.encode(value, stored_tags(raw))
-        yield from (
-            self.delete([new_key])
-            if ttl_ms == 0
-            else changing([new_key], self._overwrite({new_key: raw}, ttl_ms))
-        )
-        yield from self.delete([key], may_have_parts=has_parts)
+        yield from self.set({new_key: _Encoded(raw)}, ttl_ms)
+        yield from self.delete([key])
         return True
-
-    def set_many(self, values: Mapping[str, Any], ttl_ms: int | None) -> Steps[None]:
-        """Set several keys in one batch."""
-        if ttl_ms == 0:
-            yield from self.delete(values)
-        elif values:
-            encoded = {key: self.encode(value) for key, value in values.items()}
-            yield from changing(values, self._overwrite(encoded, ttl_ms))
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
         """Set a key's TTL and return whether the key exists."""
         if ttl_ms == 0:
             return (yield from self.delete_one(key))
-        start, changed = yield from changing(
-            [key], _execute_all([_read_before_write(key), _set_expiry(key, ttl_ms)])
-        )
-        if _may_be_invalid(start):
-            if (tagged := (yield from self._read_valid_entry(key))) is None:
+        try:
+            replies = yield SendAll([_read_before_write(key), _set_expiry(key, ttl_ms)])
+        finally:
+            drop_copies((key,))
+        start, changed = raise_first_error(replies)
+        if _may_be_invalid(start) or is_multipart(start):
+            if (entry := (yield from self._read_valid_entry(key))) is None:
                 return False
-            yield from tags_of(self.tag_prefix, tagged).ensure_versions(_tag_ttl_ms(ttl_ms))
-        if is_multipart(start):
-            raw = yield Send(read_request("GET", key))
-            entry = None if raw is None else parse_envelope(raw)
-            if isinstance(entry, Entry):
-                yield from _execute_all([_set_expiry(part, ttl_ms) for part in part_keys(key, entry)])
-        return bool(start if ttl_ms is None else changed)  # PERSIST returns 0 for a key without an expiry
+            yield from tags_in(self.tag_prefix, entry.tags).ensure_versions(_tag_ttl_ms(ttl_ms))
+            raise_first_error((yield SendAll([_set_expiry(part, ttl_ms) for part in part_keys(key, entry)])))
+        return bool(start and (changed or ttl_ms is None))  # PERSIST returns 0 for a key without an expiry
 
     def ttl_ms(self, key: str) -> Steps[int | None]:
         """Return a key's TTL, None if it never expires, or 0 if it does not exist."""
         check_plain_read(key)
         ttl_ms, start = yield SendAll([read_request("PTTL", key), _read_start(key)])
-        _raise_errors([one for one in (ttl_ms, start) if not isinstance(one, WrongTypeError)])
+        raise_first_error([one for one in (ttl_ms, start) if not isinstance(one, WrongTypeError)])
         if type(start) is bytes and _may_be_invalid(start) and not (yield from self._read_valid_entry(key)):
             return 0
         return None if ttl_ms == -1 else max(0, ttl_ms)
@@ -336,16 +356,16 @@ class PlainValues:
         except UnreadableValueError:
             return None
 
-    def delete(self, keys: Collection[str], *, may_have_parts: bool = True) -> Steps[list[int]]:
+    def delete(self, keys: Collection[str]) -> Steps[list[int]]:
         """Delete keys, and return 1 for each key that existed and 0 for each other key."""
-        reads = read_references(keys) if may_have_parts else []
+        reads = read_references(keys) if self._has_seen_parts else []
         # A command with several keys would fail while their slot is migrated key by key.
         requests = reads + [Request(("UNLINK", key), key, WRITE) for key in keys]
         try:
             replies: list[Any] = yield SendAll(requests)
         finally:
             drop_copies(keys)
-        _raise_errors(counts := replies[len(reads) :])
+        counts: list[int] = raise_first_error(replies[len(reads) :])
         if reads:
             yield from free_parts(keys, replies[: len(reads)])
         return counts
@@ -353,25 +373,34 @@ class PlainValues:
     def delete_one(self, key: str) -> Steps[bool]:
         """Delete a key and return whether it existed, unless its value had been invalidated."""
         try:
-            start, deleted = yield SendAll(
-                [_read_before_write(key, _DELETED_START_BYTES), write_request("UNLINK", key)]
-            )
+            head = yield Send(_DELETE_SCRIPT.request([key])) if self._may_run_scripts else _delete_step(key)
+        except ClusterError as exc:
+            if not (is_refused(exc) or is_refused(exc.__cause__)):  # the cause is the reply to a retry
+                raise
+            head = yield _delete_step(key)
+            self._may_run_scripts = isinstance(head[1], Exception)  # the key itself may be denied
         finally:
             drop_copies((key,))
-        if isinstance(deleted, Exception):
-            raise deleted
-        if not deleted or type(start) is not bytes or start[:HEADER_BYTES] in _PLAIN_HEADERS:
-            return bool(deleted)
-        yield from free_parts([key], [start])
-        tags = stored_tags(start)
-        tags = tags[: tags.rfind(b"\n") + 1]  # a long list is truncated
+        if type(head) is list:
+            (deleted,) = raise_first_error(head[1:])
+            head = head[0] if deleted and type(head[0]) is bytes else deleted
+        if type(head) is int or head[:HEADER_BYTES] in _PLAIN_HEADERS:
+            return bool(head)
+        yield from release_deleted_lock(key, head)
+        yield from free_parts([key], [head])
+        tags = stored_tags(head)
+        if tags and len(tags) < int.from_bytes(head[HEADER_BYTES - 2 : HEADER_BYTES]):
+            log.warning("delete() checked only the first tags of %s; allow this user to run scripts", key)
+            tags = tags[: tags.rfind(b"\n") + 1]
         return (yield from tags_in(self.tag_prefix, tags).has_versions(tags))
 
     def read_starts(self, keys: Sequence[Any]) -> Steps[list[bytes | None]]:
         """Return each key's first bytes, which are empty for a missing key and None for another data type."""
         starts = yield SendAll([_read_start(key) for key in keys])
         for start in starts:
-            if isinstance(start, Exception) and not isinstance(start, WrongTypeError):
+            if type(start) is bytes:
+                self._has_seen_parts = self._has_seen_parts or is_multipart(start)
+            elif not isinstance(start, WrongTypeError):
                 raise start
         return [None if isinstance(start, WrongTypeError) else start for start in starts]
 
@@ -379,19 +408,21 @@ class PlainValues:
         """Increment an integer. Raises ValueError if the key does not exist or has been invalidated."""
         check_plain_read(key)
         try:
-            total = yield from changing([key], _INCREMENT_SCRIPT.call([key], delta))
+            total = yield Send(_INCREMENT_SCRIPT.request([key], delta))
         except ResponseError as exc:
             if "not an integer" not in exc.message:
                 raise
             total, raw = None, (yield Send(read_request("GET", key)))
             if raw is not None:
-                if (entry := _tagged_entry(raw)) is None:
+                if (entry := parse_if_value(raw)) is None or not entry.tags:
                     raise
                 if (yield from self._valid_entry(raw)) is not None:
-                    names = list(tags_of(self.tag_prefix, entry).names)
+                    names = list(tags_in(self.tag_prefix, entry.tags).names)
                     raise error_from_reply(
                         f"ERR cannot increment {key!r}, because it has the tags {names}; set it without tags"
                     ) from exc
+        finally:
+            drop_copies((key,))
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)
@@ -417,11 +448,6 @@ def _read_through_copies(near: SharedNearCache, keys: Iterable[str]) -> Steps[It
     return replies.values()
 
 
-def _tagged_entry(reply: object) -> Entry | None:
-    """Parse a reply if it is an envelope with tags."""
-    return parse_if_tagged(reply, stored_tags(reply) or None) if isinstance(reply, bytes) else None
-
-
 def _tag_ttl_ms(ttl_ms: int | None) -> int:
     return _PERSISTENT_TAG_TTL_MS if ttl_ms is None else ttl_ms
 
@@ -436,12 +462,16 @@ def _set_expiry(key: str, ttl_ms: int | None) -> Request[Any]:
 
 
 def _read_start(key: str) -> Request[Any]:
-    return read_request("GETRANGE", key, 0, _START_BYTES - 1)
+    return Request(("GETRANGE", key, 0, _START_BYTES - 1), key, IDEMPOTENT, None, True, (), 0, None, False)
 
 
 def _read_before_write(key: str, size: int = _START_BYTES) -> Request[Any]:
     """Read a key's first bytes with an idempotency token, so that a retry does not see the write."""
     return Request(("GETRANGE", key, 0, size - 1), key, IDEMPOTENT, None, True, (), 0, None, True)
+
+
+def _delete_step(key: str) -> SendAll:
+    return SendAll([_read_before_write(key, _DELETED_START_BYTES), write_request("UNLINK", key)])
 
 
 def _may_be_invalid(start: bytes) -> bool:
@@ -450,14 +480,3 @@ def _may_be_invalid(start: bytes) -> bool:
     if not header or header in _PLAIN_HEADERS:
         return False
     return header[0] == MAGIC and (not is_encoded_value(header) or any(header[-2:]))
-
-
-def _execute_all(requests: list[Request[Any]]) -> Steps[list[Any]]:
-    replies: list[Any] = (yield SendAll(requests)) if requests else []
-    _raise_errors(replies)
-    return replies
-
-
-def _raise_errors(replies: list[Any]) -> None:
-    if positions := accelerator.find_instances(replies, Exception):
-        raise replies[positions[0]]

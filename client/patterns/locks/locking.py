@@ -75,6 +75,7 @@ return 1
 """,
     repeatable=True,
 )
+_IS_HELD_SCRIPT: Final = Script(_HOLDER_PRELUDE_LUA + "return beside and holder", repeatable=True)
 # Wakes one waiter. If there is no waiter, the wakeup message expires after the lock's TTL, and causes at most
 # one spurious check.
 _RELEASE_SCRIPT: Final = Script(
@@ -217,7 +218,7 @@ class LockSteps:
 
     def is_held(self) -> Steps[bool]:
         """Return whether any caller holds the lock."""
-        return bool((yield Send(read_request("EXISTS", self._keys[1]))))
+        return bool((yield from _IS_HELD_SCRIPT.call(self._keys)))
 
     def renew(self, held: Held, ttl_ms: int | None = None) -> Steps[None]:
         """Reset the lock's expiry to ``ttl_ms`` (default: ``ttl``) from now. Raises LockLostError."""

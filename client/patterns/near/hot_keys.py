@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.protocol.resp import encode
+from pycluster.client.patterns.steps.keys import key_text
 
 HOT_READS_PER_S_DEFAULT: Final = 1_000
 WINDOW_MS: Final = 1_000
@@ -95,9 +95,9 @@ class HotKeys:
     def record_reports(self, reply: Iterable[Any], now_ms: int) -> None:
         """Record a server's reply to :data:`HOT_KEYS_COMMAND`."""
         for item in reply:
-            fields = {_to_str(name): value for name, value in _pairs(item)}
+            fields = {key_text(name): value for name, value in _pairs(item)}
             if fields["reads-per-second"] > self.reads:
-                key = _to_str(fields["key"])
+                key = key_text(fields["key"])
                 self._reports.pop(key, None)
                 self._reports[key] = HotKeyReport(now_ms + REPORT_TTL_MS, fields["writes-per-second"])
         # The dict is ordered from least to most recently reported.
@@ -109,10 +109,6 @@ class HotKeys:
     def reported_count(self, now_ms: int) -> int:
         """Return the number of keys that are hot because a server reported them."""
         return sum(report.until_ms > now_ms for report in list(self._reports.values()))
-
-
-def _to_str(item: Any) -> str:
-    return encode(item).decode("utf-8", "surrogateescape")
 
 
 def _pairs(item: Any) -> Iterable[tuple[Any, Any]]:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.errors import ClusterError, UsageError, raise_first_error
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.near.hot_keys import HOT_READS_PER_S_DEFAULT, WINDOW_MS, HotKeys
 from pycluster.client.patterns.near.store import BYTES_MAX_DEFAULT, MISSING, NearEntry, NearStore
@@ -175,9 +175,7 @@ class NearState:
         """Store a copy if all its reads have succeeded, or else remove its placeholder."""
         entry, replies = copy.entry, copy.replies.copy()
         try:
-            for reply in replies:
-                if isinstance(reply, Exception):
-                    raise reply
+            raise_first_error(replies)
             if MISSING not in replies and (decoded := copy.decode(replies)) is not None:
                 factory, valid_ms = decoded
                 valid_ms = self._bound_ms if valid_ms is None else min(valid_ms, self._bound_ms)

@@ -25,7 +25,7 @@ import attrs
 from pycluster.client.commands.search import SearchCommands
 from pycluster.client.commands.search_results import SearchResult
 from pycluster.client.commands.search_schema import TagField, VectorField, pack_vector
-from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.errors import ClusterError, ResponseError, UsageError, raise_first_error
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request, write_request
@@ -270,10 +270,8 @@ class SemanticEntries:
                 page = yield _send_to_primary(
                     self._index.search(query, return_fields=(), limit=DELETE_BATCH_KEYS)
                 )
-                for reply in (yield SendAll([write_request("UNLINK", match.id) for match in page.docs])):
-                    if isinstance(reply, Exception):
-                        raise reply
-                    deleted += reply
+                replies = yield SendAll([write_request("UNLINK", match.id) for match in page.docs])
+                deleted += sum(raise_first_error(replies))
                 if page.total <= DELETE_BATCH_KEYS:
                     return deleted
         except ResponseError as exc:

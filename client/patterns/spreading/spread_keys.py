@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import ResponseError, UsageError
+from pycluster.client.errors import ResponseError, UsageError, raise_first_error
 from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
@@ -127,7 +127,7 @@ class _SpreadSteps:
             failed[0].add_note(
                 f"{len(failed)} of {len(replies)} copies could not be updated and may be stale"
             )
-        _raise_first([*failed, *marked, overflow])
+        raise_first_error([*failed, *marked, overflow])
 
     def _verify_copies(
         self, source_key: str, names: list[str], value: bytes, markers: Sequence[Request[Any]] = ()
@@ -138,7 +138,7 @@ class _SpreadSteps:
         """
         *marked, current = yield SendAll([*markers, read_request("GET", source_key)])
         if current != value or any(isinstance(reply, Exception) for reply in marked):
-            _raise_first((yield SendAll(_unlink_requests(names))))
+            raise_first_error((yield SendAll(_unlink_requests(names))))
 
     # On-demand copies, for hot keys only.
 
@@ -169,7 +169,7 @@ class _SpreadSteps:
         value, remaining_ms = yield SendAll(
             [read_request("GET", source_key), read_request("PTTL", source_key)]
         )
-        _raise_first([value, remaining_ms])
+        raise_first_error([value, remaining_ms])
         if value is not None and remaining_ms > 0:
             yield Send(
                 write_request("SET", name, value, "PX", min(remaining_ms, COPY_TTL_MS), repeatable=True)
@@ -182,12 +182,6 @@ class _SpreadSteps:
 def _marker_key(source_key: str, count: int) -> str:
     """Return the key that exists while a value may have more than ``count`` copies."""
     return f"{source_key}:copies>{count}"
-
-
-def _raise_first(replies: list[Any]) -> None:
-    for reply in replies:
-        if isinstance(reply, Exception):
-            raise reply
 
 
 def _unlink_requests(names: list[str]) -> list[Request[Any]]:

@@ -17,6 +17,11 @@ def is_redis_py_lock_token(raw: bytes) -> bool:
     return _MATCH_REDIS_PY_LOCK_TOKEN(raw) is not None
 
 
+def key_text(name: bytes | str) -> str:
+    """Decode a key from a reply. Encoding the result restores any invalid UTF-8."""
+    return name.decode("utf-8", "surrogateescape") if isinstance(name, bytes) else str(name)
+
+
 def same_slot_key(key: str, suffix: str) -> str:
     """Derive a key in the same hash slot as ``key``, so that commands stay ordered and a script can use
     both.

@@ -8,8 +8,9 @@ from typing import Any
 
 import attrs
 
+from pycluster.client.errors import NoPermissionError, ResponseError, raise_first_error
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps
-from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 
@@ -47,21 +48,21 @@ class Script:
         request = self.request(keys, *args)
         if not cleanup:
             return (yield Send(request))
-        (reply,) = yield SendAll([request], cleanup=True)
-        if isinstance(reply, Exception):
-            raise reply
-        return reply
+        return raise_first_error((yield SendAll([request], cleanup=True)))[0]
 
     def request(self, keys: Sequence[str | bytes], *args: Argument) -> Request[Any]:
         """Return the request that runs the script, for use in a pipeline."""
         script_args: tuple[Argument, ...] = (len(keys), *keys, *args)
-        access = Access.IDEMPOTENT if self.repeatable or self.read_only else Access.WRITE
+        access = IDEMPOTENT if self.repeatable or self.read_only else WRITE
         eval_args = ("EVAL_RO" if self.read_only else "EVAL", self.source, *script_args)
-        return Request(
-            ("EVALSHA_RO" if self.read_only else "EVALSHA", self.digest, *script_args),
-            keys[0],
-            access,
-            binary=True,
-            noscript_fallback=eval_args,
-            use_token=self.repeatable or None,
-        )
+        digest_args = ("EVALSHA_RO" if self.read_only else "EVALSHA", self.digest, *script_args)
+        # Keyword arguments would double the cost of the request.
+        return Request(digest_args, keys[0], access, None, True, (), 0, eval_args, self.repeatable or None)
+
+
+def is_refused(reply: Any) -> bool:
+    """Return whether the user may not run a command, or the server lacks the command or its option."""
+    return isinstance(reply, NoPermissionError) or (
+        isinstance(reply, ResponseError)
+        and reply.message.startswith(("ERR unknown command", "ERR wrong number of arguments"))
+    )

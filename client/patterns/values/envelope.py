@@ -201,6 +201,11 @@ def parse_if_tagged(raw: bytes, tags: bytes | None) -> Entry | None:
     return Entry(raw, flags, code, fresh_until_ms, cost_us, tags)
 
 
+def parse_if_value(raw: bytes) -> Entry | None:
+    """Return the entry if ``raw`` is a readable value, and None otherwise."""
+    return parse_if_tagged(raw, stored_tags(raw))
+
+
 def equal_except_freshness(raw: bytes, other: bytes) -> bool:
     """Return whether two envelopes are equal except for ``fresh_until_ms``."""
     return raw[:4] == other[:4] and raw[12:] == other[12:]

@@ -20,17 +20,19 @@ from pycluster.client.protocol.request import Request
 
 log = logging.getLogger(__name__)
 
-_SEARCH_PART_KEY_SUFFIX: Final = re.compile(rb":part:[0-9a-f]{16}:[0-9]+$").search
+_SEARCH_PART_KEY_SUFFIX: Final = re.compile(r":part:[0-9a-f]{16}:[0-9]+$").search
 _PARTS_REFERENCE_STRUCT: Final = struct.Struct(">16sH")
 _MATCH_REFERENCE: Final = re.compile(rb"[0-9a-f]{16}[\0-\2].", re.DOTALL).fullmatch
 _REFERENCE_OFFSET: Final = -_PARTS_REFERENCE_STRUCT.size
+_END_BYTES: Final = 32
+"""Longer than a reference, and than a lock's token."""
 
 
 def read_references(keys: Iterable[str]) -> list[Request[Any]]:
     """Build the reads to pipeline before the writes of ``keys``. Pass their replies to :func:`free_parts`."""
     return [
         # The last argument is `use_token`. A keyword argument would double the cost of a request.
-        Request(("GETRANGE", key, _REFERENCE_OFFSET, -1), key, IDEMPOTENT, None, True, (), 0, None, False)
+        Request(("GETRANGE", key, -_END_BYTES, -1), key, IDEMPOTENT, None, True, (), 0, None, False)
         for key in keys
     ]
 
@@ -75,12 +77,9 @@ def join_parts(entry: Entry, chunks: Sequence[bytes | None]) -> Entry | None:
     )
 
 
-def is_part_key(name: bytes | str) -> bool:
+def is_part_key(name: str) -> bool:
     """Return whether a key holds a part of a value rather than a value."""
-    return (
-        _SEARCH_PART_KEY_SUFFIX(name if isinstance(name, bytes) else name.encode("utf-8", "surrogateescape"))
-        is not None
-    )
+    return _SEARCH_PART_KEY_SUFFIX(name) is not None
 
 
 def _build_part_keys(key: str, token: bytes, count: int) -> list[str]:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import attrs
 
+from pycluster.client.errors import raise_first_error
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.patterns.values.envelope import (
     Entry,
@@ -62,9 +63,7 @@ class ValueCodec:
         if not keys:
             return entry
         pieces = yield SendAll([read_request("GET", part) for part in keys])
-        for piece in pieces:
-            if isinstance(piece, Exception):
-                raise piece
+        raise_first_error(pieces)
         return join_parts(entry, pieces)
 
     def decode(self, entry: Entry) -> Any:

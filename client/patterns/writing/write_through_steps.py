@@ -13,7 +13,7 @@ from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, SendAll, Sleep, Steps
-from pycluster.client.patterns.values.compare_and_set import CompareAndSet
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.runtime import clock
 
@@ -119,9 +119,7 @@ def _store(
     encoded = store.values.encode(value, fresh_until_ms=clock.unix_ms() + ttl_ms, tags=tag_versions)
     try:
         wakeups = wakeup_commands(full_key, load_lock)
-        reply, *_ = yield from cas.replace_with_extra_requests(
-            full_key, load_lock.raw, encoded.raw, ttl_ms, wakeups
-        )
+        reply, *_ = yield from cas.execute([Swap(full_key, load_lock.raw, encoded.raw, ttl_ms)], wakeups)
     except ClusterError as exc:
         log.warning("saved %s but failed to cache it: %s", full_key, exc)
         return False

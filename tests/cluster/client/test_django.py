@@ -128,6 +128,29 @@ def test_cache_lock_survives_the_deletion_of_a_value_that_replaced_it(cache: Clu
             assert not cache.lock("shared").acquire(blocking=False)
 
 
+def test_new_value_does_not_revive_a_deleted_lock(cache: ClusterCache) -> None:
+    cache.lock("forced", timeout=600).acquire()
+    assert cache.delete("forced")
+    cache.set("forced", "text")
+    with cache.lock("forced", blocking=False):
+        assert cache.lock("forced").locked()
+
+
+def test_deleted_lock_is_not_reported_as_locked(cache: ClusterCache) -> None:
+    cache.lock("removed", timeout=600).acquire()
+    cache.delete_many(["removed"])
+    assert not cache.lock("removed").locked()
+
+
+def test_empty_value_exists_unless_another_program_wrote_it(cache: ClusterCache) -> None:
+    cache.set_many({"str": "", "bytes": b""})
+    cache._client.set(cache.make_key("foreign"), b"")
+    for key, exists in {"str": True, "bytes": True, "foreign": False}.items():
+        results = cache.get(key) is not None, cache.has_key(key), cache.touch(key, 60), cache.touch(key, None)
+        assert set(results) == {exists}
+        cache.delete(key)
+
+
 def test_async_methods_match_the_sync_methods(cache: ClusterCache) -> None:
     async def main() -> None:
         await cache.aset("a", {"b": 1})
@@ -268,7 +291,10 @@ def test_get_or_set_replaces_an_undecodable_value_with_a_valid_header(cache: Clu
 
 
 def test_lock_acquired_just_before_the_set_command_stays_held(cache: ClusterCache) -> None:
-    lock, steps = cache.lock("raced", timeout=600), cache._values.set(cache.make_key("raced"), "text", 60_000)
+    lock, steps = (
+        cache.lock("raced", timeout=600),
+        cache._values.set({cache.make_key("raced"): "text"}, 60_000),
+    )
 
     def interleave() -> Any:
         batch: Any = next(steps)

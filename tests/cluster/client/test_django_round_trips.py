@@ -8,7 +8,9 @@ from client_servers.cutting_proxy import CuttingProxy
 from client_servers.django_backend import url
 
 from pycluster.client import Cluster
+from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.values.envelope import pack_envelope
 from pycluster.supervisor import LocalServer
 
 PAGE = os.urandom(50_000)
@@ -104,3 +106,24 @@ def test_write_returns_its_first_result_after_a_lost_reply(proxy, backend):
     ):
         proxy.cut("reply", 0)
         assert (write(), proxy.has_cut) == (True, True)
+
+
+def test_refresh_uploads_a_large_value_once(proxy, user, backend):
+    cache, old, new = Cache(backend._client, prefix="site:"), os.urandom(200_000), os.urandom(200_000)
+    backend._client.set("site:a", pack_envelope(old, code=ord("b"), fresh_until_ms=1), ex=60)
+    proxy.request_bytes = 0
+    assert cache.get_or_load("a", lambda: cache.get("a") == old and new, 60, stale=60) == new
+    assert cache.get("a") == new
+    assert proxy.request_bytes < len(new) + 5_000 or user == "without-scripts"
+
+
+def test_delete_checks_a_long_tag_list(user, backend, caplog):
+    tags = [f"tag{number}" for number in range(100)]
+    for key in "ab":
+        backend.set(key, "value", tags=tags)
+    assert backend.delete("a")
+    backend.invalidate(tags[-1])
+    if user == "without-scripts":
+        assert "allow this user to run scripts" in caplog.text
+    else:
+        assert not backend.delete("b")

@@ -7,7 +7,13 @@ from client_servers.django_backend import url
 
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
-from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, FOREVER_MS, pack_envelope
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
+from pycluster.client.patterns.values.envelope import (
+    FLAG_MULTIPART,
+    FOREVER_MS,
+    pack_envelope,
+    with_unique_id,
+)
 
 PREFIX, TOKEN = "large:1:", "0123456789abcdef"
 REMOVALS = {
@@ -88,3 +94,24 @@ def test_touch_extends_the_ttl_of_the_parts(backend):
     parts = store_in_parts(backend)
     assert (backend.touch("a", 600), backend.keys("a*")) == (True, ["a"])
     assert all(backend._client.ttl(part) > 500 for part in parts)
+
+
+@pytest.mark.parametrize("removal", ["delete", "delete_pattern", "incr_version", "Cache.delete"])
+def test_deletion_frees_the_parts_of_an_unread_value(backend, cache, removal):
+    backend._values._has_seen_parts = False
+    parts = store_in_parts(backend)
+    REMOVALS[removal](backend, cache)
+    assert not backend._client.exists(*parts)
+
+
+def test_compare_and_set_distinguishes_large_values_with_equal_headers(backend):
+    key, cas = f"{PREFIX}a", CompareAndSet()
+    old, other = (
+        pack_envelope(bytes(100_000) + end, code=ord("b"), fresh_until_ms=1) for end in (b"1", b"2")
+    )
+    claim = with_unique_id(old, 1)
+    backend._client.set(key, old, ex=60)
+    swaps = [Swap(key, other), Swap(key, old, claim, None), Swap(key, with_unique_id(old, 2), other, None)]
+    assert backend.run(cas.swap_many(swaps)) == [False, True, False]
+    assert (backend._client.get(key), backend._client.ttl(key) > 0) == (claim, True)
+    assert backend.run(cas.swap_many([Swap(key, claim), Swap(key, claim, old, None)])) == [True, False]

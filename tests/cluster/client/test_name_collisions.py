@@ -47,6 +47,15 @@ def test_lock_survives_the_deletion_of_a_value_that_replaced_it(scripted: tuple[
         assert _is_free(rival)
 
 
+def test_new_value_does_not_revive_a_deleted_lock(scripted: tuple[str, int]) -> None:
+    with Cluster(*scripted) as cluster:
+        cache = Cache(cluster)
+        Lock(cluster, "forced", ttl=600).acquire()
+        cache.delete("forced")
+        cache.set("forced", 1, 60)
+        assert _is_free(Lock(cluster, "forced", wait=0))
+
+
 def test_set_replaces_another_data_type(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster)
