@@ -2,6 +2,7 @@
 
 from contextlib import ExitStack
 
+import pytest
 from hosts.machines import PORT, Host, blocked_replication, wait_for_replicas, wait_for_voters
 from support.advice import advised_commands, wait_for_report
 from support.waiting import wait_until
@@ -63,6 +64,7 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
     assert first.cli.status()["state"] == "down"
 
 
+@pytest.mark.extended("test_blocked_replication_triggers_failover_only_if_it_restores_writes")
 def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, ...]) -> None:
     first, second = hosts[:2]
     first.up("--nodes", "1", "--replicas", "0")

@@ -58,6 +58,7 @@ def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts
 
 
 @pytest.mark.without("user", reason="the test replaces the list of users")
+@pytest.mark.extended("test_cluster_wide_settings_reach_joining_and_returning_hosts")
 def test_rerunning_up_updates_all_hosts_unless_their_settings_differ(
     hosts: tuple[Host, ...], tmp_path: Path
 ) -> None:

@@ -82,6 +82,7 @@ def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts:
         wait_until(lambda: all(timeouts(host) == expected for host in hosts), "the timeout")  # noqa: B023
 
 
+@pytest.mark.extended("test_changes_reach_a_stopped_host_and_survive_outdated_start_commands")
 def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up(*NODE, "--cluster-databases", "16")

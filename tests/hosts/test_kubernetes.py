@@ -69,6 +69,7 @@ def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], vo
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.extended("test_clients_are_served_while_a_pod_restarts")
 def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
     machines: Sequence[Machine], volumes_dir: Path
 ) -> None:

@@ -1,6 +1,5 @@
 """The procedures of `docs/guides/placement.md` and `docs/guides/zones.md`."""
 
-import pytest
 from hosts.machines import BUS_PORT, Host, wait_for_placement
 from hosts.runbook import PORTS_AND_CACHE, Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report
@@ -51,7 +50,7 @@ def test_replicas_are_added_to_a_full_cache(runbook: Runbook) -> None:
     assert _hosts_per_shard(first) == [3, 3, 3]
 
 
-@pytest.mark.timeout(900)
+@sampled
 def test_cluster_in_three_zones_survives_the_loss_of_one(runbook: Runbook) -> None:
     first, second, third = hosts = runbook.hosts[:3]
     create, join_second, join_third, _label = guide_commands("zones.md")
