@@ -15,11 +15,10 @@ from pycluster.node._engine import Proxy
 from pycluster.node.proxy.affinity import LocalNode
 from pycluster.node.proxy.load_monitor import LoadMonitor
 from pycluster.node.proxy.routes import Routes
-from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT, ProxyConfig, ProxyPort
+from pycluster.node.proxy.spec import ProxyConfig, ProxyPort, effective_timeout_ms
 from pycluster.node.proxy.takeover import Channels, service_of
 from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.sockets.client_sockets import port_of
-from pycluster.runtime.sockets.tcp_links import link_timeout_s
 
 log = logging.getLogger(__name__)
 
@@ -89,7 +88,7 @@ class ProxyPorts:
                 for number, each in [*self._running.items()]
                 if each.port not in config.ports
                 or each.workers != config.workers
-                or each.timeout_ms != effective_timeout_ms(each.port, config)
+                or each.timeout_ms != _timeout_ms(each.port, config)
             ]
             replaced, successors = {service_of(each.port) for each in self._draining}, {}
             with ExitStack() as stack:
@@ -144,7 +143,7 @@ class ProxyPorts:
             each.proxy.configure(self._config.settings[each.port.plain_port], secret=self._config.secret)
 
     def _start(self, port: ProxyPort, predecessor: socket.socket | None) -> None:
-        config, timeout_ms = self._config, effective_timeout_ms(port, self._config)
+        config, timeout_ms = self._config, _timeout_ms(port, self._config)
         proxy = Proxy(
             port=port.port,
             sockets=[each.fileno() for each in self._sockets if port_of(each) == port.port],
@@ -176,12 +175,8 @@ class ProxyPorts:
         self._draining = []
 
 
-def effective_timeout_ms(port: ProxyPort, config: ProxyConfig) -> int:
-    """Return a port's timeout. The default outlasts a short network fault and the failover of a lost host."""
-    if port.timeout_ms != TIMEOUT_MS_DEFAULT:
-        return port.timeout_ms
-    node_timeout_ms = int(config.settings[port.plain_port].get("cluster-node-timeout", 0))
-    return max(TIMEOUT_MS_DEFAULT, round(1_000 * link_timeout_s(node_timeout_ms)))
+def _timeout_ms(port: ProxyPort, config: ProxyConfig) -> int:
+    return effective_timeout_ms(port.timeout_ms, config.settings[port.plain_port])
 
 
 async def _drain_port(running: _Running, successor: socket.socket | None) -> None:

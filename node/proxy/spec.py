@@ -5,6 +5,8 @@ from typing import Any, Literal, Self
 
 import attrs
 
+from pycluster.runtime.sockets.link_timeout import link_timeout_s
+
 CONTROL_SOCKET_NAME = "proxy.sock"
 """The socket in the cluster directory on which the proxy receives its configuration and reports its stats."""
 TIMEOUT_MS_DEFAULT = 5_000
@@ -98,3 +100,13 @@ class ProxyConfig:
             secret=fields["secret"],
             local_nodes=tuple(fields["local_nodes"]),
         )
+
+
+def effective_timeout_ms(timeout_ms: int, settings: Mapping[str, str]) -> int:
+    """Return a port's timeout, given its `timeout` option and the settings of its nodes.
+
+    The default outlasts a short network fault and the failover of a lost host.
+    """
+    if timeout_ms != TIMEOUT_MS_DEFAULT:
+        return timeout_ms
+    return max(timeout_ms, round(1_000 * link_timeout_s(int(settings.get("cluster-node-timeout", 0)))))

@@ -12,11 +12,11 @@ from typing import TypeVar
 
 import trio
 
+from pycluster.runtime.sockets.link_timeout import link_timeout_s
+
 T = TypeVar("T")
 
 CHECK_INTERVAL_S = 0.25
-TIMEOUT_MARGIN_S = 3.0
-TIMEOUT_S_MAX = 60.0
 UNANSWERED_SEGMENTS_MIN = 2
 PROBE_INTERVAL_S = 1
 ATTEMPT_INTERVAL_S = 0.5
@@ -42,11 +42,6 @@ class LinkTimeout:
     def seconds(cls) -> float:
         """Return the timeout."""
         return link_timeout_s(cls.node_timeout_ms)
-
-
-def link_timeout_s(node_timeout_ms: int) -> float:
-    """Return the link timeout for this `cluster-node-timeout`."""
-    return min(node_timeout_ms / 1_000 + TIMEOUT_MARGIN_S, TIMEOUT_S_MAX)
 
 
 async def open_tcp_link(host: str, port: int) -> trio.SocketStream:

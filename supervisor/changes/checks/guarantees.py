@@ -2,8 +2,10 @@
 
 from collections.abc import Iterator, Mapping
 
+from pycluster.node.proxy.spec import effective_timeout_ms
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
+from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.wording import join_with_and
 
@@ -40,6 +42,16 @@ def describe_tls_disconnects(before: ClusterConfig, after: ClusterConfig) -> lis
     return [
         f"the TLS clients of port {port.number} will be disconnected, and must reconnect"
         for port in before.proxy_ports
-        if before.settings.get("tls-cert-file")
-        and (changes_workers or after.ports.get(port.number, port) != port)
+        if before.settings.get("tls-cert-file") and (changes_workers or _is_reconfigured(port, before, after))
     ]
+
+
+def _is_reconfigured(port: Port, before: ClusterConfig, after: ClusterConfig) -> bool:
+    """Return whether `port` stays open with other options, or with another derived timeout."""
+    if port.number not in after.ports:
+        return False
+    old_ms, new_ms = (
+        effective_timeout_ms(port.timeout_ms, shard_settings(each, port.plain_port).values)
+        for each in (before, after)
+    )
+    return after.ports[port.number] != port or old_ms != new_ms

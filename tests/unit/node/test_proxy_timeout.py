@@ -2,14 +2,13 @@
 
 import pytest
 
-from pycluster.node.proxy.ports import effective_timeout_ms
-from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
+from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT, effective_timeout_ms
 
 
 @pytest.mark.parametrize(
     ("node_timeout", "expected_ms"), [("500", 5_000), ("15000", 18_000), ("99000", 60_000)]
 )
 def test_only_the_default_timeout_grows_with_the_node_timeout(node_timeout: str, expected_ms: int) -> None:
-    config = ProxyConfig(settings={0: {"cluster-node-timeout": node_timeout}})
-    assert effective_timeout_ms(ProxyPort(port=6380), config) == expected_ms
-    assert effective_timeout_ms(ProxyPort(port=6380, timeout_ms=2_000), config) == 2_000
+    settings = {"cluster-node-timeout": node_timeout}
+    assert effective_timeout_ms(TIMEOUT_MS_DEFAULT, settings) == expected_ms
+    assert effective_timeout_ms(2_000, settings) == 2_000

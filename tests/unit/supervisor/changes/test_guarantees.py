@@ -34,6 +34,14 @@ def test_replaced_proxy_threads_warn_only_with_tls(certificate: str) -> None:
     for after in (
         attrs.evolve(before, proxy_workers=3),
         before.with_ports([Port(6380, "cache", timeout_ms=1)]),
+        before.with_settings({"cluster-node-timeout": "30000"}),
     ):
         assert bool(describe_tls_disconnects(before, after)) == bool(certificate)
     assert describe_tls_disconnects(before, before.with_settings({"hz": "20"})) == []
+
+
+def test_node_timeout_does_not_disconnect_a_port_with_its_own_timeout() -> None:
+    ports = (Port(6379, "redis"), Port(6380, "cache", timeout_ms=1_000))
+    before = UpOptions(ports=ports, settings={"tls-cert-file": "server.crt"}).new_config()
+    [warning] = describe_tls_disconnects(before, before.with_settings({"cluster-node-timeout": "30000"}))
+    assert "port 6379" in warning
