@@ -70,6 +70,10 @@ class PlaintextError(PeerError):
         super().__init__(ONLY_TLS)
 
 
+class PlaintextProbeError(PlaintextError):
+    """The plaintext client is a command such as `up --join`, which retries with TLS or reports the error."""
+
+
 class ReplacedHostError(PeerError):
     """The server at a host's address belongs to another cluster. That server raises `OtherClusterError`."""
 
@@ -420,6 +424,11 @@ class ServerHandshake(_Handshake):
     def has_received_hello(self) -> bool:
         """Whether the client has sent a valid hello, and can therefore be sent a rejection reason."""
         return self._hello is not None or self.password_share is not None
+
+    @property
+    def is_first_contact(self) -> bool:
+        """Whether the client has sent a hello that names no cluster."""
+        return self._hello is not None and self._hello.me.cluster_id is None
 
     def feed(self, data: bytes) -> bytes:
         """Process a chunk of received bytes and return the bytes to send, which may be empty.

@@ -6,7 +6,13 @@ from collections.abc import Awaitable, Callable
 import attrs
 import trio
 
-from pycluster.bus.peers.handshake import OtherClusterError, PeerError, PeerIdentity, release_problem
+from pycluster.bus.peers.handshake import (
+    OtherClusterError,
+    PeerError,
+    PeerIdentity,
+    PlaintextProbeError,
+    release_problem,
+)
 from pycluster.bus.peers.password_auth import PasswordAuthenticator
 from pycluster.bus.peers.stream import PeerStream, accept_peer
 from pycluster.bus.peers.tls import HostTls
@@ -84,6 +90,8 @@ class PeerListener:
                     peer.peer = attrs.evolve(peer.peer, bus_host=host)
                 log.debug("host %.8s connected from %s", peer.peer.host_id, address)
                 await self._serve(peer)
+            except PlaintextProbeError:
+                log.debug("refused a first contact without TLS from %s", address)
             except OtherClusterError as exc:
                 self._on_other_cluster(exc.cluster_id, host)
             except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:

@@ -18,6 +18,7 @@ from pycluster.bus.peers.handshake import (
     PeerError,
     PeerIdentity,
     PlaintextError,
+    PlaintextProbeError,
     ServerHandshake,
     WrongSecretError,
 )
@@ -270,7 +271,7 @@ async def accept_peer(
             while handshake.client is None:
                 reply = handshake.feed(await _receive_some(stream))
                 if handshake.has_received_hello and tls.is_required and stream is connected:
-                    raise PlaintextError
+                    raise PlaintextProbeError if handshake.is_first_contact else PlaintextError
                 if handshake.password_share is not None and not handshake.uses_password:
                     timeout_scope.deadline += PASSWORD_EXCHANGE_TIMEOUT_S
                     local_exchange = await exchange(str(stream.socket.getpeername()[0]))

@@ -13,7 +13,7 @@ from pycluster.cluster.placement.assessment import lost_redundancy
 from pycluster.cluster.placement.messages import DrainHosts, PlacementState
 from pycluster.cluster.placement.preview import Preview, preview_plan, with_shared_port_replicas
 from pycluster.runtime import clock
-from pycluster.supervisor.changes.joining import JoinTarget, query_cluster_info, query_remote_bus
+from pycluster.supervisor.changes.joining import JoinTarget, discover_cluster, query_remote_bus
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.placement_requests import PlacementClient, PlacementRequest
 
@@ -104,7 +104,8 @@ def remote_client(target: JoinTarget) -> PlacementClient:
     stranger = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
 
     def send(request: PlacementRequest) -> object:
-        info, _secrets, _address = query_cluster_info(target, stranger)
+        nonlocal target
+        target, info, _secrets, _address = discover_cluster(target, stranger)
         peer = target.for_coordinator(info)
         identity = attrs.evolve(stranger, cluster_id=info.cluster_map.cluster_id)
         return query_remote_bus(peer, identity, request, object, preamble=RequestOrigin())[0]

@@ -137,19 +137,7 @@ class JoiningHost:
         new_identity = PeerIdentity(
             host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX], reads_hidden=True
         )
-        try:
-            cluster, secrets, local_host = query_cluster_info(target, new_identity)
-        except TlsRequiredError as refusal:
-            # Retry with a generated certificate, so that the user need not know that the cluster uses
-            # `--tls`.
-            if target.settings.get("tls-cert-file") or target.uses_password:
-                raise
-            target = attrs.evolve(target, makes_certificate=True)
-            try:
-                cluster, secrets, local_host = query_cluster_info(target, new_identity)
-            except TlsRejectedError:
-                # The cluster has its own certificate authority. Any other failure reports its own cause.
-                raise refusal from None
+        target, cluster, secrets, local_host = discover_cluster(target, new_identity)
         if secrets is not None:
             cluster = attrs.evolve(cluster, secret=secrets.secret, settings=secrets.settings)
         if not announce_host and is_loopback(bind_host) and not is_loopback(local_host):
@@ -333,6 +321,26 @@ def write_joined_state(
     with translate_file_errors(f"cannot write to {directory.path}"):
         StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
     directory.write_config(config)
+
+
+def discover_cluster(
+    target: JoinTarget, identity: "PeerIdentity"
+) -> tuple[JoinTarget, "ClusterInfoReply", "ClusterSecrets | None", str]:
+    """Return the target for further requests, followed by the result of `query_cluster_info`.
+
+    Retries with a generated certificate, so that the user need not know that the cluster uses `--tls`.
+    """
+    try:
+        return target, *query_cluster_info(target, identity)
+    except TlsRequiredError as refusal:
+        if target.settings.get("tls-cert-file") or target.uses_password:
+            raise
+        target = attrs.evolve(target, makes_certificate=True)
+        try:
+            return target, *query_cluster_info(target, identity)
+        except TlsRejectedError:
+            # The cluster has its own certificate authority. Any other failure reports its own cause.
+            raise refusal from None
 
 
 def query_cluster_info(

@@ -141,6 +141,7 @@ def test_scheduled_backups_outlive_the_removal_of_their_host(runbook: Runbook) -
         refusal = runbook.run(host, line, status=2)
         assert "scheduled backups" in refusal
     assert not second.cluster_map.draining_hosts
+    assert "TLS is required" not in second.cli.directory.bus_log.read_text()
     runbook.run(second, refusal.split("`")[1].replace("FOLDER", "backups"))
     runbook.run(second, remove)
     backup = _wait_for_backup(second)
