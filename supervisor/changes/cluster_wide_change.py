@@ -171,14 +171,18 @@ async def wait_for_hosts(
     host that lacks the changes.
     """
     started_s = trio.current_time()
+    # A host that restarts its nodes reports its first failure late, and still needs the time to retry.
+    first_failure_s: dict[HostId, float] = {}
     while True:
         cluster_map = await trio.to_thread.run_sync(load_cluster_map, directory)
         hosts = takewhile(lambda host: host.host_id != before_host, cluster_map.hosts)
         replies = await _await_hosts(directory, hosts, since)
         waited_s = trio.current_time() - started_s
+        first_failure_s = {host: waited_s for host in replies if replies[host].is_failure} | first_failure_s
         is_settled = all(
-            (each.is_failure and waited_s >= FAILURE_GRACE_S) or each.problem in ("", NO_SUPERVISOR_ERROR)
-            for each in replies.values()
+            (each.is_failure and waited_s - first_failure_s[host] >= FAILURE_GRACE_S)
+            or each.problem in ("", NO_SUPERVISOR_ERROR)
+            for host, each in replies.items()
         )
         if is_settled or waited_s >= timeout_s:
             problems = (f"warning: {line}" for line in _problem_lines(cluster_map, replies))

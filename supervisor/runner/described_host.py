@@ -83,9 +83,12 @@ class DescribedHost:
         directory, config = self._tree.directory, self._tree.config
         state = await trio.to_thread.run_sync(load_persistent_state, directory)
         obstacles = port_obstacles(config, facts, state.committed_map)
+        if await self._wait_for_turn(with_port_facts(config, without_ports(facts, obstacles))):
+            # A preceding host may have added the shard of a new port in the meantime.
+            state = await trio.to_thread.run_sync(load_persistent_state, directory)
+            obstacles = port_obstacles(config, facts, state.committed_map)
         facts = without_ports(facts, obstacles)
         problems = [*obstacles.values()]
-        await self._wait_for_turn(with_port_facts(config, facts))
         try:
             await trio.to_thread.run_sync(check_databases, directory, config, with_port_facts(config, facts))
         except InputError as exc:
@@ -111,8 +114,11 @@ class DescribedHost:
                     log.info("cluster-wide change: closing port %s", ", ".join(map(str, sorted(ports))))
                     await self._membership.remove(closed)
 
-    async def _wait_for_turn(self, after: ClusterConfig) -> None:
-        """Wait for the preceding hosts if `after` restarts processes, to keep the quorum and the replicas."""
+    async def _wait_for_turn(self, after: ClusterConfig) -> bool:
+        """Wait for the preceding hosts if `after` restarts processes, to keep the quorum and the replicas.
+
+        Returns whether it restarts processes.
+        """
         config = self._tree.config
         old, new = (
             (bus_startup_settings(each), cluster_databases_count(each.settings)) for each in (config, after)
@@ -120,6 +126,7 @@ class DescribedHost:
         if old != new:
             versions = (each.version for name, each in config.common.items() if name.startswith(FACT_PREFIX))
             await self._reconfiguration.wait_for_turn(max(versions, default=1) - 1)
+        return old != new
 
     async def _add_replica(self, port: int) -> None:
         """Start a replica of a port. Without one, this host still serves the port."""
