@@ -38,6 +38,7 @@ def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
 def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Runbook) -> None:
     old_hosts, (first, second) = runbook.create(2), runbook.hosts[2:]
     runbook.run(old_hosts[0], "pycluster config set hz 20")
+    runbook.run(old_hosts[0], "pycluster up --cluster-node-timeout 4000")
     runbook.run(old_hosts[0], "pycluster acl set app on '>secret' '~*' +@all")
     with old_hosts[0].client(REDIS_PORT) as client:
         client.execute_command("FT.CREATE", "orders", "PREFIX", 1, "order:", "SCHEMA", "state", "TAG")
@@ -47,7 +48,7 @@ def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Run
     first.up(*f"--cache 64mb {AUTO_PLACEMENT} --requirepass-file {first.folder}/password".split())
     second.join(first)
     wait_for_placement(first, second)
-    preview, restore = guide_commands("restore.md#restore-settings-and-users")
+    preview, restore, _delete_user = guide_commands("restore.md#restore-settings-and-users")
     output = runbook.run(first, preview)
     for expected in ("hz", "even if they were deleted after the backup: app", "would be restored: orders"):
         assert expected in output
@@ -58,6 +59,11 @@ def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Run
         with host.client(PORT, username="app", password="secret") as client:
             assert client.config_get("hz") == {"hz": "20"}
     wait_until(lambda: _finds_paid_order(runbook), "the backfill of the index")
+    # Another node timeout replaces the proxy's ports, which evicts no keys.
+    assert "will be disconnected" in runbook.run(first, "pycluster up --cluster-node-timeout 3000")
+    output = runbook.run(first, preview)
+    assert "will be disconnected" in output
+    assert "need a confirmation" not in output
 
 
 def _finds_paid_order(runbook: Runbook) -> bool:
