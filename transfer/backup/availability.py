@@ -2,7 +2,7 @@
 
 from itertools import count
 
-from pycluster.client import Cluster, ResponseError
+from pycluster.client import Cluster, DeadlineExceededError, ResponseError
 from pycluster.cluster.slots import from_bitset, key_slot
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
@@ -30,3 +30,8 @@ def check_writable(client: Cluster[bytes], state: TargetState, slots: int) -> No
         except ResponseError as exc:
             if exc.code in _REFUSAL_CODES:
                 raise TargetError(f"the target does not accept writes ({exc})") from exc
+        except DeadlineExceededError as exc:
+            # The client retries after NOACK until its timeout, so the last attempt may get no reply.
+            raise TargetError(
+                f"the target does not accept writes ({exc}): check that its replicas acknowledge writes"
+            ) from exc
