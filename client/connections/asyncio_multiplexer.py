@@ -23,10 +23,9 @@ class AsyncioMultiplexer(Multiplexer):
         self._writable_ms = 0
         self._completed: deque[tuple[asyncio.Future[Any], Any]] = deque()
         self._descriptor = connection.fileno()
+        self._timers: list[asyncio.TimerHandle] = []
         self._watch_readable()
-        self._timer = self._loop.call_later(
-            min(timeout_ms // 2, TIMEOUT_CHECK_INTERVAL_MS) / 1_000, self._on_timer
-        )
+        self._schedule_check(min(timeout_ms // 2, TIMEOUT_CHECK_INTERVAL_MS))
 
     def _watch_readable(self) -> None:
         self._loop.add_reader(self._descriptor, self._on_readable)
@@ -118,17 +117,24 @@ class AsyncioMultiplexer(Multiplexer):
         if not call.waiter.done():
             call.waiter.set_exception(error)
 
+    def _schedule_check(self, delay_ms: int) -> None:
+        """Start two timers. The second fires only if a signal handler's exception interrupts the first."""
+        self._timers += [self._loop.call_later(delay_ms / 1_000, self._on_timer) for _ in range(2)]
+        while len(self._timers) > 2:
+            self._timers.pop(0).cancel()
+
     def _on_timer(self) -> None:
         # Otherwise the commands of tasks that no longer wait would pile up in the queue.
         if self._unsent and self._now_ms() - self._writable_ms >= self._timeout_ms:
             self.abort(self._connection_lost_error("the node stopped reading from the connection"))
         if not self.closed or self._in_flight:  # keep checking until the last reply arrives
-            self._timer = self._loop.call_later(self._check_timeouts() / 1_000, self._on_timer)
+            self._schedule_check(self._check_timeouts())
         if self._queue and not self._unsent:
             self._send_all()  # a signal handler's exception interrupted the send callback
 
     def _close_socket(self) -> None:
-        self._timer.cancel()
+        for timer in self._timers:
+            timer.cancel()
         if not self._loop.is_closed():
             self._unwatch_all()
         super()._close_socket()

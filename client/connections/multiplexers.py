@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Container
 
 import anyio
 import attrs
@@ -44,16 +44,6 @@ class Multiplexers:
         multiplexer = self._multiplexers.get(address)
         return multiplexer if multiplexer is not None and multiplexer.is_usable() else None
 
-    def get_all(self, addresses: Iterable[Address]) -> list[Multiplexer] | None:
-        """Return the connections to all ``addresses``, or None if any node has no usable connection."""
-        multiplexers = []
-        for address in addresses:
-            multiplexer = self.get(address)
-            if multiplexer is None:
-                return None
-            multiplexers.append(multiplexer)
-        return multiplexers
-
     async def open(self, address: Address) -> Multiplexer:
         """Connect, or wait for another task's attempt. The caller is responsible for the timeout.
 
@@ -64,14 +54,18 @@ class Multiplexers:
             if multiplexer := self.get(address):
                 return multiplexer
             attempt = self._attempts.get(address)
-            if attempt is None:
-                return await self._open(address)
+            if attempt is None or attempt.done.is_set():
+                attempt = _ConnectAttempt()
+                try:
+                    return await self._open(address, attempt)
+                finally:
+                    attempt.done.set()  # a signal handler's exception can skip the cleanup in `_open`
             await attempt.done.wait()
             if attempt.error is not None:
                 raise attempt.error
 
-    async def _open(self, address: Address) -> Multiplexer:
-        attempt = self._attempts[address] = _ConnectAttempt()
+    async def _open(self, address: Address, attempt: _ConnectAttempt) -> Multiplexer:
+        self._attempts[address] = attempt
         try:
             connection = await AsyncConnection.open(address, self._options)
             old = self._multiplexers.get(address)

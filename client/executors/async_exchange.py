@@ -84,12 +84,12 @@ async def run_round_trips(
     """
     remaining_ms, default_timeout_ms = deadline_ms - now_ms(), connections.options.timeout_ms
     multiplexed = remaining_ms <= default_timeout_ms and all(trip.can_multiplex for trip in trips)
-    multiplexers = shared.get_all(trip.address for trip in trips) if multiplexed else None
-    if multiplexers is not None and remaining_ms >= default_timeout_ms - DEADLINE_SLACK_MS:
+    multiplexers = [found for trip in trips if multiplexed and (found := shared.get(trip.address))]
+    if len(multiplexers) == len(trips) and remaining_ms >= default_timeout_ms - DEADLINE_SLACK_MS:
         # The connections enforce the timeout themselves, and a cancel scope costs as much as twenty commands.
         return await request_all(trips, multiplexers)
     with anyio.CancelScope(deadline=deadline_ms / 1_000):
-        if multiplexers is not None:
+        if len(multiplexers) == len(trips):
             await request_all(trips, multiplexers)
         elif len(trips) == 1:
             await _run_trip(trips[0], connections, shared if multiplexed else None)

@@ -21,7 +21,11 @@ from support.waiting import wait_until
 
 from pycluster import client as client_package
 from pycluster.client import AsyncCluster, Cluster
+from pycluster.client.connections import multiplexers
 from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
+from pycluster.client.connections.multiplexer import Call
+from pycluster.client.errors import DeadlineExceededError
+from pycluster.client.protocol.resp import pack
 from pycluster.client.routing.batch import Batch
 
 CLIENT_DIRECTORY = client_package.__path__[0]
@@ -31,14 +35,14 @@ class TimeLimitError(Exception):
     """The exception that a job queue raises from its signal handler."""
 
 
-def interrupt(work: Callable[[], object], step: int) -> bool:
-    """Raise `TimeLimitError` before the client's `step`-th instruction. Return False if `work` finishes
+def interrupt(work: Callable[[], object], step: int, path: str = CLIENT_DIRECTORY) -> bool:
+    """Raise `TimeLimitError` before the `step`-th instruction in `path`. Return False if `work` finishes
     first.
     """
     steps = itertools.count(1)
 
     def trace(frame: FrameType, event: str, _: object) -> Any:
-        if not frame.f_code.co_filename.startswith(CLIENT_DIRECTORY):
+        if not frame.f_code.co_filename.startswith(path):
             return None
         frame.f_trace_opcodes = True
         # Instructions without a line number are internal to the interpreter and do not handle signals.
@@ -116,6 +120,47 @@ def test_interrupted_task_leaks_no_connection() -> None:
                 break
         runner.run(client.aclose())
         assert step > 500
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_interrupted_connection_attempt_does_not_block_later_attempts() -> None:
+    async def read(client: AsyncCluster[bytes]) -> bytes | None:
+        return await client.get("k")
+
+    with ScriptedServer(echo) as server, asyncio.Runner() as runner:
+        client = AsyncCluster(*server.address, timeout_s=30)
+        runner.run(client.connect())
+        shared = client._executor.connections.multiplexers
+        for step in itertools.count(1):
+            shared.close()
+            completed = not interrupt(lambda: runner.run(read(client)), step, multiplexers.__file__)
+            shared.close()
+            assert runner.run(read(client)) == b"k", f"after step {step}"
+            if completed:
+                break
+        runner.run(client.aclose())
+        assert step > 50
+
+
+def test_command_times_out_after_an_interrupted_timeout_check(monkeypatch: pytest.MonkeyPatch) -> None:
+    original = AsyncioMultiplexer._on_timer
+    checks = itertools.count()
+
+    def on_timer(multiplexer: AsyncioMultiplexer) -> None:
+        if next(checks) == 0:
+            raise TimeLimitError
+        original(multiplexer)
+
+    async def main() -> None:
+        async with AsyncCluster(*server.address, timeout_s=30) as client:
+            connection = await client._executor.open("k", None)
+            multiplexer = AsyncioMultiplexer(connection, timeout_ms=20)
+            with pytest.raises(DeadlineExceededError):
+                await asyncio.wait_for(multiplexer.request(Call(pack(("INCR", "k")), False, False)), 30)
+
+    monkeypatch.setattr(AsyncioMultiplexer, "_on_timer", on_timer)
+    with ScriptedServer(lambda _: b"") as server:
+        asyncio.run(main())
 
 
 def test_multiplexer_resumes_sending_after_an_interrupt(monkeypatch: pytest.MonkeyPatch) -> None:
