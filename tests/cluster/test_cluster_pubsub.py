@@ -184,6 +184,17 @@ def _owns(node: Node, channel: str) -> bool:
     return True
 
 
+@pytest.fixture
+def short_ack_timeout(nodes: list[Node]) -> Iterator[None]:
+    usual = nodes[0].config_get("ack-timeout")["ack-timeout"]
+    for node in nodes:
+        node.config_set("ack-timeout", 1_000)
+    yield
+    for node in nodes:
+        node.config_set("ack-timeout", usual)
+
+
+@pytest.mark.usefixtures("short_ack_timeout")
 def test_nodes_go_idle_after_subscriptions_and_acknowledged_writes(nodes: list[Node]) -> None:
     subscribers = [subscribe(node, "quiet") for node in nodes]
     replies: list[object] = []

@@ -38,7 +38,7 @@ def move_slot(cluster: ProxiedCluster, key: str) -> None:
 
 @pytest.fixture(scope="module")
 def shared_cluster() -> Iterator[ProxiedCluster]:
-    settings = {"consistency": "acknowledged", "notify-keyspace-events": "Eh"}
+    settings = {"consistency": "acknowledged", "ack-timeout": "1000", "notify-keyspace-events": "Eh"}
     with proxied_cluster(nodes=4, replicas=1, has_plain_port=True, workers=2, settings=settings) as running:
         yield running
 

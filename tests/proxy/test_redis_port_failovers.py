@@ -37,7 +37,8 @@ STATE_FIELDS = [
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[ProxiedCluster]:
-    with proxied_cluster(nodes=2, replicas=1, workers=2, settings={"consistency": "acknowledged"}) as running:
+    settings = {"consistency": "acknowledged", "ack-timeout": "1000"}
+    with proxied_cluster(nodes=2, replicas=1, workers=2, settings=settings) as running:
         yield running
 
 
