@@ -218,7 +218,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         if is_wait_command(request):
             await self._ensure_loaded()
             part = build_wait_part(request, target_node, self._executor.router.slots)
-        elif target_node is None:
+        elif target_node is None and timeout_ms >= self.options.timeout_ms:  # `call` may extend a shorter one
             return await self._executor.call(request, timeout_ms)
         else:
             part = Part(request, target_node)
@@ -282,7 +282,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
         attempts = TransactionRetryPolicy(self.options)
-        with self._executor.observe_transaction():
+        with self._executor.observe(("MULTI",)):
             while True:
                 async with self.pipeline(transaction=True) as pipe:
                     try:

@@ -206,7 +206,7 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         if is_wait_command(request):
             self._ensure_loaded()
             part = build_wait_part(request, target_node, self._executor.router.slots)
-        elif target_node is None:
+        elif target_node is None and timeout_ms >= self.options.timeout_ms:  # `call` may extend a shorter one
             return self._executor.call(request, timeout_ms)
         else:
             part = Part(request, target_node)
@@ -270,7 +270,7 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             WatchError: The watched keys were still changing when ``timeout_s`` expired.
         """
         attempts = TransactionRetryPolicy(self.options)
-        with self._executor.observe_transaction():
+        with self._executor.observe(("MULTI",)):
             while True:
                 with self.pipeline(transaction=True) as pipe:
                     try:

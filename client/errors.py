@@ -47,6 +47,8 @@ UNREACHABLE: Final = "the node's host is unreachable"
 class ClusterError(Exception):
     """Base class of all client errors. They are picklable, so worker processes can pass them on."""
 
+    _failed_slot: int | None = None  # identifies the failed shard for the circuit breaker
+
     def __reduce__(self) -> tuple[Callable[..., ClusterError], tuple[Any, ...], dict[str, Any]]:
         # Default unpickling calls the class with the message only, but most subclasses take other arguments.
         return _unpickle_error, (type(self), self.args), self.__dict__

@@ -13,6 +13,7 @@ import anyio.to_thread
 
 from pycluster.client.address import Address
 from pycluster.client.connect_timing import ConnectTimer
+from pycluster.client.connections import event_loop
 from pycluster.client.connections.async_readiness import (
     unwrap_exception_group,
     wait_any,
@@ -22,7 +23,7 @@ from pycluster.client.connections.async_readiness import (
 from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, extend_deadline
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -47,7 +48,8 @@ class AsyncConnection(Channel):
     command.
     """
 
-    __slots__ = ()
+    fail_fast_scope: anyio.CancelScope | None = None
+    """The scope of a fail-fast borrower. Progress extends its deadline, up to the client's timeout."""
 
     @classmethod
     async def open(cls, address: Address, options: ClientOptions) -> AsyncConnection:
@@ -228,6 +230,9 @@ class AsyncConnection(Channel):
             with anyio.move_on_after(REACHABILITY_CHECK_MS / 1_000):
                 await wait(self.raw_socket)
                 self.stop_probing()
+                if (scope := self.fail_fast_scope) is not None:
+                    deadline_ms, latest_ms = round(scope.deadline * 1_000), self.used_at_ms + self._timeout_ms
+                    scope.deadline = extend_deadline(deadline_ms, event_loop.now_ms(), latest_ms) / 1_000
                 return
             self.check_reachable()
 

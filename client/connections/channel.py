@@ -59,6 +59,7 @@ class Channel:
         "_parser",
         "_pushes",
         "_socket",
+        "_timeout_ms",
         "address",
         "protocol",
         "raw_socket",
@@ -70,7 +71,7 @@ class Channel:
         self.protocol = 2
         self.used_at_ms = 0
         self.raw_socket: socket.socket = getattr(sock, "raw_socket", sock)
-        self._socket = sock
+        self._socket, self._timeout_ms = sock, options.timeout_ms
         self._is_aborted = self._is_inherited = self._is_probing = False
         self._pushes: deque[list[Any]] | None = None
         self._parser = ReplyParser(decode=options.decode_responses)

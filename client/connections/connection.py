@@ -15,7 +15,7 @@ from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, res
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
+from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS, extend_deadline
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -157,34 +157,35 @@ class Connection(Channel):
         """
         sent = self.send_some(payload)
         if sent != len(payload):
-            self._write_remaining(payload, sent, deadline_ms)
+            deadline_ms = self._write_remaining(payload, sent, deadline_ms, now_ms + self._timeout_ms)
         if deadline_ms - now_ms >= self._recv_timeout_ms:
             self.receive(self._blocking_recv)  # SO_RCVTIMEO expires no later than the deadline
-        reply = self.next_reply(binary)
-        return self.read(binary=binary, deadline_ms=deadline_ms) if reply is INCOMPLETE else reply
+        if (reply := self.next_reply(binary)) is not INCOMPLETE:
+            return reply
+        return self.read(binary=binary, deadline_ms=deadline_ms, latest_ms=now_ms + self._timeout_ms)
 
     def write(self, payload: bytes, *, deadline_ms: int) -> None:
         """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
-        sent = self.send_some(payload)
-        if sent != len(payload):
-            self._write_remaining(payload, sent, deadline_ms)
+        self._write_remaining(payload, self.send_some(payload), deadline_ms, deadline_ms)
 
-    def _write_remaining(self, payload: bytes, sent: int, deadline_ms: int) -> None:
+    def _write_remaining(self, payload: bytes, sent: int, deadline_ms: int, latest_ms: int) -> int:
         view = memoryview(payload)
         try:
             while sent < len(view):
                 if not self._wait(WRITABLE, deadline_ms):
                     raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
                 sent += self.send_some(view[sent:])
+                deadline_ms = extend_deadline(deadline_ms, clock.monotonic_ms(), latest_ms)
+            return deadline_ms
         except BaseException:
             self.abort()  # the server would read the next command as part of this one
             raise
 
-    def read(self, *, binary: bool, deadline_ms: int) -> Any:
+    def read(self, *, binary: bool, deadline_ms: int, latest_ms: int = 0) -> Any:
         """Read the next reply. Raises the same errors as :meth:`call`."""
         late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            late_count = self._receive_until(deadline_ms, late_count)
+            deadline_ms, late_count = self._receive_until(deadline_ms, latest_ms, late_count)
         return reply
 
     def write_with_timeout(self, payload: bytes, timeout_ms: int) -> None:
@@ -218,7 +219,9 @@ class Connection(Channel):
             late_count += clock.monotonic_ms() >= deadline_ms
         return message
 
-    def read_replies(self, binary: bytes, replies: list[Any], *, deadline_ms: int) -> None:
+    def read_replies(
+        self, binary: bytes, replies: list[Any], *, deadline_ms: int, latest_ms: int = 0
+    ) -> None:
         """Append one reply per byte of ``binary`` to ``replies``.
 
         Raises the same errors as :meth:`call`, leaving earlier replies in the list.
@@ -229,17 +232,18 @@ class Connection(Channel):
             self.receive(self._blocking_recv)  # polling first would double the cost of waiting
         late_count = 0
         while not self.next_replies(binary, replies):
-            late_count = self._receive_until(deadline_ms, late_count)
+            deadline_ms, late_count = self._receive_until(deadline_ms, latest_ms, late_count)
 
-    def _receive_until(self, deadline_ms: int, late_count: int) -> int:
+    def _receive_until(self, deadline_ms: int, latest_ms: int, late_count: int) -> tuple[int, int]:
         """Wait for data and receive it. Raises the same errors as :meth:`call`.
 
-        `late_count` is the number of receives made after the deadline. Returns the updated count.
+        `late_count` counts the receives after the deadline. Returns the extended deadline and the new count.
         """
         if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(READABLE, deadline_ms):
             raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
         self.receive()
-        return late_count + (clock.monotonic_ms() >= deadline_ms)
+        deadline_ms = extend_deadline(deadline_ms, now_ms := clock.monotonic_ms(), latest_ms)
+        return deadline_ms, late_count + (now_ms >= deadline_ms)
 
     def _wait(self, events: int, deadline_ms: int) -> bool:
         """Wait for ``events`` on the socket. Return whether it became ready before the deadline.

@@ -15,7 +15,7 @@ from typing import Any, Final
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, STALL_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -100,7 +100,7 @@ class Multiplexer(ABC):
         self._queue: list[Call] = []
         self._in_flight: deque[Call] = deque()
         self._unsent = b""
-        self._receive_count = 0
+        self._receive_count = self._checked_count = self._progress_ms = 0
         self._abandoned: Call | None = None
         self._abandoned_receives = 0
         self._used_ms = self._now_ms()
@@ -242,7 +242,9 @@ class Multiplexer(ABC):
         now_ms = self._now_ms()
         waited_ms = now_ms - first.sent_ms
         self.unresponsive = self._receive_count == first.receive_count
-        if self.unresponsive:
+        if self._checked_count != self._receive_count:
+            self._checked_count, self._progress_ms = self._receive_count, now_ms
+        if self.unresponsive or now_ms - self._progress_ms >= STALL_MS:
             for call in calls:
                 if call.limit_ms and now_ms - call.sent_ms >= call.limit_ms:
                     self._fail(call, self._timeout_error())

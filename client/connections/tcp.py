@@ -30,6 +30,8 @@ KEEPALIVE_PROBES: Final = 3
 
 REACHABILITY_CHECK_MS: Final = 1_000
 """How long a connection waits for data before each reachability check."""
+STALL_MS: Final = 1_000
+"""How long a transfer may pause before a fail-fast caller abandons it."""
 RETRANSMISSIONS_MAX: Final = 3
 """On a LAN, the next retransmission comes after 3 s, and the one after it only after 6 s."""
 UNREACHABLE_ERRORS: Final = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETRESET)
@@ -41,6 +43,11 @@ _KEEPALIVE_OPTIONS: Final = (
     getattr(socket, "TCP_KEEPCNT", None),
 )
 _TCP_INFO: Final = getattr(socket, "TCP_INFO", None) if sys.platform == "linux" else None
+
+
+def extend_deadline(deadline_ms: int, now_ms: int, latest_ms: int) -> int:
+    """Return the deadline of a transfer that has just progressed. The extension ends at ``latest_ms``."""
+    return max(deadline_ms, min(now_ms + STALL_MS, latest_ms))
 
 
 def is_tcp(sock: socket.socket) -> bool:

@@ -9,6 +9,7 @@ import anyio
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnectionPool
+from pycluster.client.connections.event_loop import now_ms
 from pycluster.client.connections.multiplexer import Call
 from pycluster.client.connections.multiplexers import Multiplexers
 from pycluster.client.errors import FREE_CONNECTION, ClosedError, ClusterError, DeadlineExceededError
@@ -50,31 +51,36 @@ class AsyncConnections:
         pool = self._pools[address] = AsyncConnectionPool(address, self.options)
         return pool
 
-    async def request_multiplexed(self, multiplexers: Multiplexers, address: Address, call: Call) -> Any:
+    async def request_multiplexed(self, pool: Multiplexers, address: Address, call: Call, end_ms: int) -> Any:
         """Open a multiplexed connection if necessary, then send ``call`` as :meth:`Multiplexer.request` does.
 
-        The connection's own timeout starts only when the command is sent, so the caller must apply a deadline
-        that covers both steps.
+        ``end_ms`` limits both steps. The connection takes over a fail-fast limit, because it detects silence.
         """
         if self.closed:
             raise ClosedError("the client is closed")
-        multiplexer = await multiplexers.open(address)
-        try:
-            return await multiplexer.request(call)
-        finally:
-            if self.closed:
-                multiplexers.close()
+        with anyio.CancelScope(deadline=end_ms / 1_000) as scope:
+            multiplexer = await pool.open(address)
+            if call.limit_ms:
+                scope.deadline += (self.options.timeout_ms - call.limit_ms) / 1_000
+                call.limit_ms = max(1, end_ms - now_ms())
+            try:
+                return await multiplexer.request(call)
+            finally:
+                if self.closed:
+                    pool.close()
+        raise timeout_error(address, was_sent=call.was_sent)
 
     async def request_pooled(
-        self, address: Address, payload: bytes, binary: bool, *, start_ms: int, deadline_ms: int
+        self, address: Address, payload: bytes, binary: bool, start_ms: int, deadline_ms: int, fail_fast: bool
     ) -> Any:
         """Send one command on a pooled connection and wait for its reply."""
         pool = self.pool_of(address)
         borrowed: AsyncBorrowed = []
         was_sent = False
-        with anyio.CancelScope(deadline=deadline_ms / 1_000):
+        with anyio.CancelScope(deadline=deadline_ms / 1_000) as scope:
             try:
                 connection = await pool.acquire(borrowed, now_ms=start_ms)
+                connection.fail_fast_scope = scope if fail_fast else None
                 was_sent = True
                 reply = await connection.call(payload, binary=binary)
                 pool.release(borrowed)

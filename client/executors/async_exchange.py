@@ -88,21 +88,22 @@ async def run_round_trips(
     if len(multiplexers) == len(trips) and remaining_ms >= default_timeout_ms - DEADLINE_SLACK_MS:
         # The connections enforce the timeout themselves, and a cancel scope costs as much as twenty commands.
         return await request_all(trips, multiplexers)
-    with anyio.CancelScope(deadline=deadline_ms / 1_000):
-        if len(multiplexers) == len(trips):
+    usable = shared if multiplexed else None
+    if len(multiplexers) == len(trips) and not any(trip.limit_ms for trip in trips):
+        with anyio.CancelScope(deadline=deadline_ms / 1_000):
             await request_all(trips, multiplexers)
-        elif len(trips) == 1:
-            await _run_trip(trips[0], connections, shared if multiplexed else None)
-        else:
-            with unwrap_exception_group():
-                async with anyio.create_task_group() as group:
-                    for trip in trips:
-                        group.start_soon(_run_trip, trip, connections, shared if multiplexed else None)
+    elif len(trips) == 1:
+        await _run_trip(trips[0], connections, usable, deadline_ms)
+    else:
+        with unwrap_exception_group():
+            async with anyio.create_task_group() as group:
+                for trip in trips:
+                    group.start_soon(_run_trip, trip, connections, usable, deadline_ms)
     for trip in trips:
         if not trip.is_done():
             trip.error = timeout_error(trip.address, was_sent=trip.was_sent)
-            if multiplexed:
-                shared.force_reconnect(trip.address)
+        if multiplexed and isinstance(trip.error, TimeoutError):
+            shared.force_reconnect(trip.address)
 
 
 async def request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Multiplexer]) -> None:
@@ -125,26 +126,29 @@ async def request_all(trips: Sequence[AsyncRoundTrip], multiplexers: Sequence[Mu
         raise
 
 
-async def _run_trip(trip: AsyncRoundTrip, connections: AsyncConnections, shared: Multiplexers | None) -> None:
+async def _run_trip(
+    trip: AsyncRoundTrip, connections: AsyncConnections, shared: Multiplexers | None, end_ms: int
+) -> None:
     """Run one round trip, opening a connection if necessary."""
     address = trip.address
     try:
         if shared is not None:
-            await connections.request_multiplexed(shared, address, trip)
+            await connections.request_multiplexed(shared, address, trip, end_ms)
             return
-        pool = connections.pool_of(address)
-        borrowed: AsyncBorrowed = []
-        try:
-            connection = await pool.acquire(borrowed, now_ms=now_ms())
-            trip.sent_ms = now_ms()
-            await connection.exchange(trip.payload, trip.binary_flags, trip.replies)
-            if not is_unknown_to_server(trip.replies[-1]):  # a rejected ONCE leaves its transaction open
-                pool.release(borrowed)
-        except ClusterError:
-            if borrowed:
-                pool.drop_idle()
-            raise
-        finally:
-            pool.discard(borrowed)
+        with anyio.CancelScope(deadline=end_ms / 1_000) as scope:
+            pool = connections.pool_of(address)
+            borrowed: AsyncBorrowed = []
+            try:
+                connection = await pool.acquire(borrowed, now_ms=now_ms())
+                trip.sent_ms, connection.fail_fast_scope = now_ms(), scope if trip.limit_ms else None
+                await connection.exchange(trip.payload, trip.binary_flags, trip.replies)
+                if not is_unknown_to_server(trip.replies[-1]):  # a rejected ONCE leaves its transaction open
+                    pool.release(borrowed)
+            except ClusterError:
+                if borrowed:
+                    pool.drop_idle()
+                raise
+            finally:
+                pool.discard(borrowed)
     except ClusterError as exc:
         trip.error = exc

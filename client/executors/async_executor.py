@@ -29,7 +29,7 @@ from pycluster.client.errors import (
     ResponseError,
     UsageError,
 )
-from pycluster.client.executors.async_connections import AsyncConnections, timeout_error
+from pycluster.client.executors.async_connections import AsyncConnections
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, request_all, run_round_trips
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.options import ClientOptions, ReadFrom
@@ -80,10 +80,7 @@ class AsyncExecutor:
 
     def unbind_from_loop(self) -> None:
         """Drop the connections of an event loop that no longer runs in this process."""
-        self._abandon_connections()
         self._loop, self._is_current_loop = None, unbound_loop_check
-
-    def _abandon_connections(self) -> None:
         self.connections.abandon()
         self._refresh_lock = None
 
@@ -94,7 +91,7 @@ class AsyncExecutor:
         if isinstance(self._loop, asyncio.AbstractEventLoop) and self._loop.is_running():
             raise UsageError("the client is in use in another event loop; create one client per event loop")
         import_anyio_backends()
-        self._abandon_connections()
+        self.unbind_from_loop()
         self._loop, self._is_current_loop = loop, make_loop_check()
 
     def close(self) -> None:
@@ -115,7 +112,7 @@ class AsyncExecutor:
         Args:
             request: The command.
             timeout_ms: The total time allowed for the command.
-            retries_max: The maximum number of retries, or None for the client's default.
+            retries_max: The retry limit of a fail-fast command (see ``RetryBudget``), or None.
         """
         payload = accelerator.pack_command(request.args)
         tokens, session = self.options.tokens, None
@@ -217,7 +214,9 @@ class AsyncExecutor:
                 if can_multiplex and not request.block_ms and len(payload) <= PAYLOAD_BYTES_MAX:
                     is_safe = request.access is not WRITE or session is not None
                     call = Call(payload, request.binary, is_safe or self.options.retry_lost_writes)
-                    reply = await self._request_multiplexed(address, call, deadline_ms)
+                    call.limit_ms = 0 if retries_max is None else timeout_ms
+                    shared = self.connections.multiplexers
+                    reply = await self.connections.request_multiplexed(shared, address, call, deadline_ms)
                 else:
                     end_ms = deadline_ms
                     if session is not None:
@@ -225,7 +224,7 @@ class AsyncExecutor:
                             start_ms, deadline_ms, block_ms=request.block_ms, payload_bytes=len(payload)
                         )
                     reply = await self.connections.request_pooled(
-                        address, payload, request.binary, start_ms=start_ms, deadline_ms=end_ms
+                        address, payload, request.binary, start_ms, end_ms, fail_fast=retries_max is not None
                     )
                 if not isinstance(reply, ResponseError):
                     return reply
@@ -297,11 +296,6 @@ class AsyncExecutor:
                 failed.append(NodeAttempt(trip.address, groups[trip.address], trip.replies, trip.error))
         return failed, start_ms + timeout_ms
 
-    async def _request_multiplexed(self, address: Address, call: Call, deadline_ms: int) -> Any:
-        with anyio.CancelScope(deadline=deadline_ms / 1_000):
-            return await self.connections.request_multiplexed(self.connections.multiplexers, address, call)
-        raise timeout_error(address, was_sent=call.was_sent)
-
     def _drop_connections(self, address: Address) -> None:
         """Handle a failed connection: close the node's idle connections, which have probably failed too."""
         if self.connections.is_unresponsive(address):
@@ -310,10 +304,12 @@ class AsyncExecutor:
 
     async def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         """Execute several commands and return their replies, including errors."""
-        batch = await self.new_batch(timeout_ms)
-        replies = batch.add_operation(parts)
-        await self.run_batch(batch)
-        return replies()
+        with self.observe(parts[0].request.args) if parts else nullcontext([]) as errors:
+            batch = await self.new_batch(timeout_ms)
+            replies = batch.add_operation(parts)
+            await self.run_batch(batch)
+            errors += batch.errors
+            return replies()
 
     async def new_batch(self, timeout_ms: int) -> Batch:
         """Create an empty batch, start its timeout and ensure the slot table is loaded. Raises
@@ -329,18 +325,12 @@ class AsyncExecutor:
 
     async def run_pipeline(self, batch: Batch) -> None:
         """Run a pipeline's batch to completion."""
-        await self.run_batch(batch)
+        with self.observe(("PIPELINE",), len(batch)) as errors:
+            await self.run_batch(batch)
+            errors += batch.errors
 
-    def observe_transaction(self) -> AbstractContextManager[Any]:
-        """Return a telemetry context that spans all attempts of a transaction."""
-        return nullcontext()
-
-    def observe_commands(
-        self, commands: Sequence[Sequence[Argument]]
-    ) -> AbstractContextManager[list[Exception]]:
-        """Return a telemetry context for commands on an exclusive connection. Append error replies to the
-        list that the context yields.
-        """
+    def observe(self, args: Sequence[Argument], batch_size: int = 1) -> AbstractContextManager[list[Any]]:
+        """Return a telemetry context for a command. Append its error replies to the yielded list."""
         return nullcontext([])
 
     async def run_batch(self, batch: Batch) -> None:
@@ -364,6 +354,8 @@ class AsyncExecutor:
                 or deadline_ms - now_ms() > self.options.timeout_ms
             ):
                 deadline_ms = batch.round_deadline_ms(shares, now_ms())
+            for trip in trips:
+                trip.limit_ms = 0 if batch.retries_max is None else max(1, deadline_ms - now_ms())
             await run_round_trips(
                 trips, self.connections, self.connections.batch_multiplexers, deadline_ms=deadline_ms
             )
@@ -406,17 +398,14 @@ class AsyncExecutor:
             deadline_ms = now_ms() + self.options.open_timeout_ms
         with anyio.CancelScope(deadline=deadline_ms / 1_000):
             async with self._refresh_lock:
-                if not self.router.slots.loaded:
-                    await self._fetch_initial_slots(deadline_ms)
+                try:
+                    if not self.router.slots.loaded:
+                        await self._fetch_slots(deadline_ms)
+                except NoNodeReachableError:
+                    self.router.refresh.finish(succeeded=False, now_ms=now_ms())
+                    raise
             return
         raise DeadlineExceededError("the slot table", None, maybe_executed=False)
-
-    async def _fetch_initial_slots(self, deadline_ms: int) -> None:
-        try:
-            await self._fetch_slots(deadline_ms)
-        except NoNodeReachableError:
-            self.router.refresh.finish(succeeded=False, now_ms=now_ms())
-            raise
 
     async def reload_slots(self) -> None:
         """Fetch the slot table now. Raises NoNodeReachableError or ClosedError."""
@@ -467,7 +456,12 @@ class AsyncExecutor:
             reply: Any
             try:
                 reply = await self.connections.request_pooled(
-                    address, CLUSTER_SLOTS, binary=True, start_ms=start_ms, deadline_ms=until_ms
+                    address,
+                    CLUSTER_SLOTS,
+                    binary=True,
+                    start_ms=start_ms,
+                    deadline_ms=until_ms,
+                    fail_fast=False,
                 )
             except ClosedError:
                 raise

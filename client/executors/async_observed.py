@@ -11,9 +11,8 @@ from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.executors.telemetry import Telemetry, with_telemetry_listener
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import command_name
-from pycluster.client.protocol.request import Part, Request
+from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
-from pycluster.client.routing.batch import Batch
 
 
 class AsyncObservedExecutor(AsyncExecutor):
@@ -44,38 +43,15 @@ class AsyncObservedExecutor(AsyncExecutor):
     async def _call_chunk_in_span(
         self, requests: Sequence[Request[Any]], timeout_ms: int, retries_max: int | None
     ) -> list[Any]:
-        name = command_name(requests[0].args)
-        with self._telemetry.trace_operation(name, batch_size=len(requests)) as errors:
+        with self.observe(requests[0].args, len(requests)) as errors:
             replies = await super().call_chunk(requests, timeout_ms, retries_max)
             errors += [reply for reply in replies if isinstance(reply, Exception)]
             return replies
 
-    async def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
-        if not parts or not self._telemetry.is_enabled():
-            return await super().execute_parts(parts, timeout_ms)
-        # The caller sees a single command, however many nodes it is split across.
-        with self._telemetry.trace_operation(command_name(parts[0].request.args)) as errors:
-            replies = await super().execute_parts(parts, timeout_ms)
-            errors += [reply for reply in replies if isinstance(reply, Exception)]
-            return replies
-
-    async def run_pipeline(self, batch: Batch) -> None:
+    def observe(self, args: Sequence[Argument], batch_size: int = 1) -> AbstractContextManager[list[Any]]:
         if not self._telemetry.is_enabled():
-            return await super().run_pipeline(batch)
-        with self._telemetry.trace_operation("PIPELINE", batch_size=len(batch)) as errors:
-            await super().run_pipeline(batch)
-            errors += batch.errors
-
-    def observe_transaction(self) -> AbstractContextManager[Any]:
-        is_enabled = self._telemetry.is_enabled()
-        return self._telemetry.trace_operation("MULTI") if is_enabled else super().observe_transaction()
-
-    def observe_commands(
-        self, commands: Sequence[Sequence[Argument]]
-    ) -> AbstractContextManager[list[Exception]]:
-        if not self._telemetry.is_enabled():
-            return super().observe_commands(commands)
-        return self._telemetry.trace_operation(command_name(commands[-1]))
+            return super().observe(args)
+        return self._telemetry.trace_operation(command_name(args), batch_size=batch_size)
 
 
 def make_async_executor(seeds: tuple[Address, ...], options: ClientOptions) -> AsyncExecutor:

@@ -12,7 +12,7 @@ from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, extend_deadline
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -127,14 +127,15 @@ class RoundTrip:
             except ConnectionLostError as exc:
                 self.error = exc
 
-    def finish(self, deadline_ms: int) -> None:
+    def finish(self, deadline_ms: int, latest_ms: int) -> None:
         """Read the replies. Then return the connection to its pool, or close it if it has failed."""
         if self.connection is None:
             return
         replies = self.replies
+        if self.error:  # replies received before the connection failed are still valid
+            deadline_ms = latest_ms = 0
         try:
-            # Replies received before the connection failed are still valid.
-            self.connection.read_replies(self._binary, replies, deadline_ms=0 if self.error else deadline_ms)
+            self.connection.read_replies(self._binary, replies, deadline_ms=deadline_ms, latest_ms=latest_ms)
         except ClusterError as exc:
             self.error = self.error or exc
         # A rejected ONCE leaves its transaction open.
@@ -146,10 +147,15 @@ class RoundTrip:
 
 
 def run_round_trips(
-    trips: Collection[RoundTrip], pool_of: Callable[[Address], ConnectionPool], now_ms: int, deadline_ms: int
+    trips: Collection[RoundTrip],
+    pool_of: Callable[[Address], ConnectionPool],
+    now_ms: int,
+    deadline_ms: int,
+    latest_ms: int = 0,
 ) -> None:
     """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not raised.
 
+    A transfer that progresses extends the deadline up to ``latest_ms``.
     Two deadlocks are avoided. All threads acquire connections in the same order. While any send buffer is
     full, replies are read from all nodes, because a server whose replies are not read stops reading commands.
     """
@@ -164,9 +170,9 @@ def run_round_trips(
                     trip.error = exc
             is_sending |= trip.send_some()
         if is_sending:
-            _send_remaining(trips, deadline_ms)
+            deadline_ms = _send_remaining(trips, deadline_ms, latest_ms)
         for trip in trips:
-            trip.finish(deadline_ms)
+            trip.finish(deadline_ms, latest_ms)
     finally:
         for trip in trips:
             if trip.borrowed:  # connecting has failed, or an exception has interrupted the exchange
@@ -179,7 +185,7 @@ def _replay_recv(outcome: bytes | OSError, _socket: object) -> bytes:
     return outcome
 
 
-def _send_remaining(trips: Collection[RoundTrip], deadline_ms: int) -> None:
+def _send_remaining(trips: Collection[RoundTrip], deadline_ms: int, latest_ms: int) -> int:
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
     late_count = 0
     while any(trip.is_sending for trip in trips):
@@ -201,6 +207,8 @@ def _send_remaining(trips: Collection[RoundTrip], deadline_ms: int) -> None:
                     trip.error = DeadlineExceededError(
                         "the commands to be sent", trip.address, maybe_executed=trip.maybe_executed
                     )
-            return
+            break
         for descriptor, events in ready:
             by_descriptor[descriptor].advance(events)
+        deadline_ms = extend_deadline(deadline_ms, clock.monotonic_ms(), latest_ms)
+    return deadline_ms

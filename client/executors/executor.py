@@ -87,7 +87,7 @@ class Executor:
         Args:
             request: The command.
             timeout_ms: The total time allowed for the command.
-            retries_max: The maximum number of retries, or None for the client's default.
+            retries_max: The retry limit of a fail-fast command (see ``RetryBudget``), or None.
         """
         if not IS_CURRENT[0]:
             check_fork()
@@ -174,10 +174,12 @@ class Executor:
 
     def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
         """Execute several commands and return their replies, including errors."""
-        batch = self.new_batch(timeout_ms)
-        replies = batch.add_operation(parts)
-        self.run_batch(batch)
-        return replies()
+        with self.observe(parts[0].request.args) if parts else nullcontext([]) as errors:
+            batch = self.new_batch(timeout_ms)
+            replies = batch.add_operation(parts)
+            self.run_batch(batch)
+            errors += batch.errors
+            return replies()
 
     def new_batch(self, timeout_ms: int) -> Batch:
         """Create an empty batch, start its timeout and ensure the slot table is loaded. Raises
@@ -191,18 +193,12 @@ class Executor:
 
     def run_pipeline(self, batch: Batch) -> None:
         """Run a pipeline's batch to completion."""
-        self.run_batch(batch)
+        with self.observe(("PIPELINE",), len(batch)) as errors:
+            self.run_batch(batch)
+            errors += batch.errors
 
-    def observe_transaction(self) -> AbstractContextManager[Any]:
-        """Return a telemetry context that spans all attempts of a transaction."""
-        return nullcontext()
-
-    def observe_commands(
-        self, commands: Sequence[Sequence[Argument]]
-    ) -> AbstractContextManager[list[Exception]]:
-        """Return a telemetry context for commands on an exclusive connection. Append error replies to the
-        list that the context yields.
-        """
+    def observe(self, args: Sequence[Argument], batch_size: int = 1) -> AbstractContextManager[list[Any]]:
+        """Return a telemetry context for a command. Append its error replies to the yielded list."""
         return nullcontext([])
 
     def run_batch(self, batch: Batch) -> None:
@@ -232,7 +228,8 @@ class Executor:
             trips = [
                 RoundTrip(one.address, b"".join(one.payloads), one.binary_reply_flags(), []) for one in shares
             ]
-            run_round_trips(trips, self.pool_of, now_ms, batch.round_deadline_ms(shares, now_ms))
+            latest_ms = 0 if batch.retries_max is None else now_ms + self.options.timeout_ms
+            run_round_trips(trips, self.pool_of, now_ms, batch.round_deadline_ms(shares, now_ms), latest_ms)
             now_ms = clock.monotonic_ms()
             for share, trip in zip(shares, trips, strict=True):
                 batch.handle_replies(share, trip.replies, trip.error, now_ms=now_ms)
@@ -264,13 +261,10 @@ class Executor:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
         check_fork()
-        if not self.router.slots.loaded:
-            self._fetch_initial_slots(
-                clock.monotonic_ms() + self.options.open_timeout_ms if deadline_ms is None else deadline_ms
-            )
-
-    def _fetch_initial_slots(self, deadline_ms: int) -> None:
-        """Fetch the initial slot table. One thread fetches it while the remaining threads wait."""
+        if self.router.slots.loaded:
+            return
+        if deadline_ms is None:
+            deadline_ms = clock.monotonic_ms() + self.options.open_timeout_ms
         if self._transport.closed:
             raise ClosedError("the client is closed")
         borrowed: Borrowed = []

@@ -44,7 +44,7 @@ class Transport:
     """
 
     def __init__(self, router: Router) -> None:
-        self.router = router
+        self.router, self._timeout_ms = router, router.options.timeout_ms
         self.reads_from_replicas = router.options.read_from is not ReadFrom.PRIMARY
         self.pools: dict[Address, ConnectionPool] = {}
         self.closed = False
@@ -70,7 +70,9 @@ class Transport:
                 pool.discard(borrowed)
         return Attempt(request, None, reply, address) if isinstance(reply, ResponseError) else reply
 
-    def send_all(self, fan_out: FanOut, now_ms: int, deadline_ms: int) -> list[NodeAttempt]:
+    def send_all(
+        self, fan_out: FanOut, now_ms: int, deadline_ms: int, latest_ms: int = 0
+    ) -> list[NodeAttempt]:
         """Store the replies in ``fan_out``, and return the attempts in which any command failed."""
         unsent, trips = [], []
         for address, positions in self.router.group_by_node(fan_out).items():
@@ -79,21 +81,21 @@ class Transport:
             else:
                 payload = fan_out.commands.join(positions)
                 trips.append(RoundTrip(address, payload, fan_out.binary_flags(positions), positions))
-        return self._complete(fan_out.replies, trips, now_ms, deadline_ms) + unsent
+        return self._complete(fan_out.replies, trips, now_ms, deadline_ms, latest_ms) + unsent
 
     def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, deadline_ms: int) -> ChunkOutcome:
         """Send as many requests as fit into a chunk, with the tokens that they need."""
-        options = self.router.options
+        options, latest_ms = self.router.options, now_ms + self._timeout_ms
         if type(requests) is list and len(requests) <= FEW_REQUESTS_MAX and (trips := self._plan(requests)):
             replies: list[Any] = [None] * len(requests)
-            if not (failed := self._complete(replies, trips, now_ms, deadline_ms)):
+            if not (failed := self._complete(replies, trips, now_ms, deadline_ms, latest_ms)):
                 return replies
             fan_out = FanOut.from_chunk(requests, options.decode_responses, self.reads_from_replicas)
             fan_out.replies = replies
             return fan_out, None, failed
         fan_out = FanOut.from_chunk(requests, options.decode_responses, self.reads_from_replicas)
         session = add_tokens(fan_out, options)
-        failed = self.send_all(fan_out, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms))
+        failed = self.send_all(fan_out, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms), latest_ms)
         return self._outcome(fan_out, session, failed)
 
     def _plan(self, requests: list[Request[Any]]) -> Collection[RoundTrip]:
@@ -128,16 +130,16 @@ class Transport:
     def resume(self, request: Request[Any], progress: Progress, now_ms: int, deadline_ms: int) -> Any:
         """Complete a :meth:`send` that the accelerator has started."""
         trip = RoundTrip.resumed(progress, b"\1" if request.binary else b"\0", [])
-        run_round_trips([trip], self.pool_of, now_ms, deadline_ms)
+        run_round_trips([trip], self.pool_of, now_ms, deadline_ms, now_ms + self._timeout_ms)
         reply = trip.replies[0] if trip.replies else trip.error
         return Attempt(request, None, reply, trip.address) if isinstance(reply, ClusterError) else reply
 
     def resume_all(
-        self, fan_out: FanOut, started: Started, now_ms: int, deadline_ms: int
+        self, fan_out: FanOut, started: Started, now_ms: int, deadline_ms: int, latest_ms: int = 0
     ) -> list[NodeAttempt]:
         """Complete a :meth:`send_all` that the accelerator has started."""
         trips = [RoundTrip.resumed(progress, fan_out.binary_flags(at), at) for at, progress in started]
-        return self._complete(fan_out.replies, trips, now_ms, deadline_ms)
+        return self._complete(fan_out.replies, trips, now_ms, deadline_ms, latest_ms)
 
     def resume_chunk(
         self,
@@ -153,7 +155,8 @@ class Transport:
         fan_out.replies = replies
         if session is not None:
             fan_out.with_token = frozenset(fan_out.token_eligible or ())
-        failed = self.resume_all(fan_out, started, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms))
+        end_ms = fan_out_deadline_ms(fan_out, now_ms, deadline_ms)
+        failed = self.resume_all(fan_out, started, now_ms, end_ms, now_ms + self._timeout_ms)
         return self._outcome(fan_out, session, failed)
 
     def _outcome(
@@ -166,9 +169,9 @@ class Transport:
         return fan_out.results()
 
     def _complete(
-        self, replies: list[Any], trips: Collection[RoundTrip], now_ms: int, deadline_ms: int
+        self, replies: list[Any], trips: Collection[RoundTrip], now_ms: int, deadline_ms: int, latest_ms: int
     ) -> list[NodeAttempt]:
-        run_round_trips(trips, self.pool_of, now_ms, deadline_ms)
+        run_round_trips(trips, self.pool_of, now_ms, deadline_ms, latest_ms)
         failed = []
         for trip in trips:
             if not accelerator.store_results(replies, trip.positions, trip.replies):

@@ -106,7 +106,7 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
                 if pool is not None:
                     pool.discard(self._borrowed)
                 pool = self._pool = self._executor.pool_of(exchange.node)
-            with self._executor.observe_commands(exchange.commands) as errors:
+            with self._executor.observe(exchange.commands[-1]) as errors:
                 replies = await pool.call_many(self._borrowed, exchange.commands, exchange.timeout_ms)
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
             if is_unknown_to_server(replies[-1]):  # a rejected ONCE leaves its transaction open

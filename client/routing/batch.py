@@ -71,6 +71,8 @@ RETRIED: Final = pack(RETRIED_NOTICE)
 
 RENEWALS_MAX: Final = 2
 """A command whose token is rejected more often than this is sent without one."""
+RESEND_MS: Final = 250
+"""The time to start resending a rejected command whose upload has outlasted its fail-fast limit."""
 
 
 @attrs.define
@@ -430,6 +432,8 @@ class Batch:
     ) -> None:
         """Apply the retry rules to a failed command: schedule another attempt or record the final error."""
         self._order.add_failed(item)
+        if self.retries_max and item.retry_state is None and isinstance(error, RedirectError | NoScriptError):
+            self.deadline_ms = max(self.deadline_ms, now_ms + RESEND_MS)
         if item.noscript_fallback is not None and isinstance(error, NoScriptError):
             item.payload, item.noscript_fallback = item.noscript_fallback, None
             if item.session is not None:  # NOSCRIPT is the final reply to the old token
@@ -529,6 +533,8 @@ class Batch:
             item.session, item.sequence = sessions[-1], sessions[-1].reserve()
 
     def _fail(self, item: BatchItem, error: Exception) -> None:
+        if isinstance(error, ClusterError):
+            error._failed_slot = item.slot
         item.reply = error
         self.errors.append(error)
 

@@ -35,6 +35,7 @@ from pycluster.client.errors import (
     TryAgainError,
 )
 from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.router import Router
 from pycluster.client.slots import key_slot
 from pycluster.runtime import clock
@@ -53,7 +54,7 @@ class RetryBudget:
     """A tighter timeout and retry limit, for a caller that has a fallback if the command fails.
 
     Attributes:
-        limit_ms: Caps the client's timeout.
+        limit_ms: Caps the wait for a silent node. A transfer that progresses has the client's full timeout.
         retries_max: Overrides the client's retry limit.
     """
 
@@ -117,7 +118,7 @@ class CircuitBreaker:
         """Whether any outage is known. If not, callers can skip :meth:`check`."""
         return bool(self._next_probe_ms)
 
-    def check(self, key: str) -> bool | Probe:
+    def check(self, key: Argument) -> bool | Probe:
         """Return whether the key's node is considered available, or a :class:`Probe` if the caller should
         probe it.
         """
@@ -150,11 +151,16 @@ class CircuitBreaker:
         )
         self._next_probe_ms[probe.node] = now_ms + cooldown_ms
 
-    def trip(self, key: str) -> bool:
-        """Record that a command for ``key`` hit an outage. Returns True if the outage was not yet known."""
-        node = self._node_of(key)
+    def trip(self, key: Argument, slot: int | None = None, *, is_partial: bool = False) -> bool:
+        """Record an outage of ``slot``, or else of the key's slot. Returns True if it was not yet known.
+
+        ``is_partial`` means that another node has just responded.
+        """
+        node = self._node_of(key) if slot is None else self._router.address_for_slot(slot, Access.WRITE)
+        if node in self._next_probe_ms:
+            return False
         is_second_outage = bool(self._next_probe_ms.keys() - {node}) and not self._is_partial_outage
-        if self._router.refresh.is_failing or is_second_outage:
+        if not is_partial and (self._router.refresh.is_failing or is_second_outage):
             node = None  # assume a cluster-wide outage; the next probe will verify it
         is_new_outage = node not in self._next_probe_ms
         self._next_probe_ms.setdefault(node, self._monotonic_ms() + COOLDOWN_MS_MIN)
@@ -168,8 +174,8 @@ class CircuitBreaker:
         self._next_refusal_log_ms = now_ms + REFUSAL_LOG_INTERVAL_MS
         return True
 
-    def _node_of(self, key: str) -> Address | None:
-        return self._router.address_for_slot(key_slot(key.encode("utf-8", "surrogateescape")), Access.WRITE)
+    def _node_of(self, key: Argument) -> Address | None:
+        return self._router.address_for_slot(key_slot(encode(key)), Access.WRITE)
 
 
 _UNAVAILABLE_ERRORS: Final = (

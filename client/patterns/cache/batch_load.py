@@ -107,8 +107,6 @@ class BatchLoad:
         if not requests:
             return {}
         first = next(iter(requests.values()))
-        if not (yield from self.read_through.is_available(first.key)):
-            return {}
         try:
             results = yield from self.read_through.read_many(list(requests.values()))
         except ClusterError as exc:

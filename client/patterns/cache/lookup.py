@@ -34,12 +34,11 @@ from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 from pycluster.client.patterns.locks.shared_names import preserve_lock
 from pycluster.client.patterns.near.state import Decode
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.outages import is_available, record_failure
+from pycluster.client.patterns.steps.outages import is_available, record_failure, send_to_available
 from pycluster.client.patterns.steps.steps import (
     Send,
     SendAll,
     Steps,
-    idempotent_request,
 )
 from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
@@ -57,6 +56,7 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
 from pycluster.client.patterns.values.shapes import Shape, no_shape
 from pycluster.client.patterns.values.values import ValueCodec
+from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import KeyReads, PackedRead, Request, packed_read
 from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, is_outage
@@ -157,7 +157,7 @@ class KeyRead:
     def command(self) -> Request[Any]:
         """Return ``args`` as a request."""
         if self.lock is not None:
-            return idempotent_request(self.args)
+            return Request(self.args, self.args[1], IDEMPOTENT, None, True)
         if self.request.command is None:
             self.request.command = packed_read(*self.args)
         return self.request.command
@@ -245,7 +245,7 @@ class Lookup:
         for tracker in request.databases:
             if not tracker.is_poll_due():
                 continue
-            if not (yield from self.is_available(tracker.keys.subscription)):
+            if not (yield from self._is_available(tracker.keys.subscription)):
                 return request
             try:
                 yield from tracker.poll()
@@ -314,7 +314,7 @@ class Lookup:
     def _with_resolved_checks(self, request: CacheRequest) -> Steps[CacheRequest]:
         """Like :meth:`_with_checks`, for the tables that the value's last loader has read."""
         request.checked, tags = None, request.tags
-        if not (yield from self.is_available(request.key)):
+        if not (yield from self._is_available(request.key)):
             return request
         try:
             resolution = yield from schemas.read_resolution(request.key)
@@ -337,7 +337,8 @@ class Lookup:
             if not request.tags.checks and not request.tags.listing:
                 return None
             locking = False  # the same round trip may show that the cache must be bypassed
-        if first is None and self._breaker.is_open and not (yield from self.is_available(request.key)):
+        must_check = first is None and self._breaker.is_open
+        if must_check and not (yield from self._is_available(request.key, request.tags.read_commands)):
             return None
         try:
             return (yield from self._read(request, locking, first=first))
@@ -345,11 +346,12 @@ class Lookup:
             self.handle_read_error(exc, request.key)
             return None
 
-    def is_available(self, key: str) -> Steps[bool]:
-        """Return whether to read ``key``, or to bypass the cache because the circuit breaker is open."""
-        if not self._breaker.is_open:
-            return True
-        return (yield from is_available(self._breaker, key)) or not self.may_bypass
+    def _is_available(self, key: str, tags: Sequence[Request[Any]] = ()) -> Steps[bool]:
+        """Return whether to read ``key``, or to bypass the cache because its shard or a tag's is down."""
+        for one in (key, *(read.key or key for read in tags)) if self._breaker.is_open else ():
+            if not (yield from is_available(self._breaker, one)):
+                return not self.may_bypass
+        return True
 
     def _plan_read(self, request: CacheRequest, locking: bool, started_at: int = 0) -> KeyRead:
         if locking and self.grants.is_supported:
@@ -409,16 +411,16 @@ class Lookup:
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
         """Read several keys that have the same tags and no dependencies in one round trip."""
         tags = request[0].tags.read_commands
-        replies = yield SendAll(KeyReads(request[0].tags.keys + [one.key for one in request]))
+        reads = KeyReads(request[0].tags.keys + [one.key for one in request])
+        may_skip = self.may_bypass and self._breaker.is_open
+        replies = (yield from send_to_available(self._breaker, reads)) if may_skip else (yield SendAll(reads))
         tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
         seen: list[ReadResult | None] = []
         for one, raw in zip(request, replies[len(tags) :], strict=True):
-            if isinstance(raw, WrongTypeError):  # the key holds another data type; leave it untouched
-                self.handle_cluster_error(raw, one.key)
+            if isinstance(raw, ClusterError):  # an unavailable shard, or a key of another data type
+                self.handle_read_error(raw, one.key)
                 seen.append(None)
                 continue
-            if isinstance(raw, Exception):
-                raise raw
             entry = None if raw is None else parse_if_tagged(raw, tag_versions)
             if entry is not None and not entry.flags & _FLAGS_WITH_MORE_READS:
                 seen.append(ReadResult(raw, entry))

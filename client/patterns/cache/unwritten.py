@@ -51,6 +51,7 @@ EntryId: TypeAlias = tuple[int, int]
 _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
 _JOURNAL_NAME_TTL_MS: Final = 86_400_000
 """Removes the key with the journal's name if the writer dies after it has retired the change."""
+_EVALSHA_BYTES_MAX: Final = 65_536
 _START_BYTES: Final = 64
 """Longer than a lock's token."""
 
@@ -179,6 +180,8 @@ def replace(key: str, envelope: bytes, ttl_ms: int) -> Steps[bytes | None]:
     start: bytes | None
     request = REPLACE_SCRIPT.request([key], envelope, ttl_ms)
     request.use_token = None
+    if len(envelope) > _EVALSHA_BYTES_MAX:  # NOSCRIPT would cause a second upload
+        request.args = ("EVAL", REPLACE_SCRIPT.source, *request.args[2:])
     try:
         start = yield Send(request)
     except ResponseError as exc:

@@ -33,7 +33,7 @@ from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
+from pycluster.client.routing.circuit_breaker import is_outage
 
 R = TypeVar("R")
 
@@ -69,30 +69,26 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """Run the steps of a pattern that is built on this cache, such as ``Database``."""
         return CLIENTS.blocking_driver(self._config).run(steps)
 
-    def _run(self, key: str, steps: Steps[R], fallback: R, *, fail_fast: bool = False) -> R:
+    def _run(self, key: str, steps: Steps[R], fallback: R) -> R:
         """Run ``steps``. Return ``fallback`` if the cache is disabled, or if the cluster is unavailable and
-        ``ignore_exceptions`` is set. Single commands then fail fast, and with ``fail_fast`` so do batches.
+        ``ignore_exceptions`` is set. See :meth:`OutagePolicy.run_with_fallback` for ``key``.
         """
         if not self.enabled:
             return fallback
         driver = self._driver or self._find_driver()
-        if not self._ignore_exceptions:
-            return driver.run(steps)
-        breaker = driver.client.breaker
-        return driver.run(
-            _with_fallback(breaker, key, steps, fallback), None, breaker.budget if fail_fast else None
-        )
+        if self._ignore_exceptions:
+            policy = OutagePolicy(driver.client.breaker, "allow")
+            steps = policy.run_with_fallback(key, steps, lambda _: fallback)
+        return driver.run(steps)
 
-    async def _arun(self, key: str, steps: Steps[R], fallback: R, *, fail_fast: bool = False) -> R:
+    async def _arun(self, key: str, steps: Steps[R], fallback: R) -> R:
         if not self.enabled:
             return fallback
         driver = CLIENTS.async_driver(self._config)
-        if not self._ignore_exceptions:
-            return await driver.run(steps)
-        breaker = driver.client.breaker
-        return await driver.run(
-            _with_fallback(breaker, key, steps, fallback), None, breaker.budget if fail_fast else None
-        )
+        if self._ignore_exceptions:
+            policy = OutagePolicy(driver.client.breaker, "allow")
+            steps = policy.run_with_fallback(key, steps, lambda _: fallback)
+        return await driver.run(steps)
 
     def _find_driver(self) -> BlockingDriver:
         """Look up the blocking driver, and keep it in ``_driver`` for the hot paths."""
@@ -218,13 +214,12 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     ) -> int:
         if not self.enabled:
             return 0
-        driver = CLIENTS.blocking_driver(self._config)
         deletion = self._start_deletion(pattern)
         with self._suppress_outages():
             for key in self._scan(deletion.glob, itersize, type):
                 if deletion.add(key):
-                    driver.run(deletion.delete_batch())
-            driver.run(deletion.delete_batch())
+                    self.run(deletion.delete_batch())
+            self.run(deletion.delete_batch())
         return deletion.finish()
 
     async def _adelete_matching(
@@ -240,10 +235,6 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
                     await driver.run(deletion.delete_batch())
             await driver.run(deletion.delete_batch())
         return deletion.finish()
-
-
-def _with_fallback(breaker: CircuitBreaker, key: str, steps: Steps[R], fallback: R) -> Steps[R]:
-    return OutagePolicy(breaker, "allow").run_with_fallback(key, steps, lambda _: fallback)
 
 
 def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:

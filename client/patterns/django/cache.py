@@ -9,7 +9,7 @@ from typing import Any
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
-from pycluster.client.errors import UsageError, WrongTypeError
+from pycluster.client.errors import WrongTypeError
 from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
@@ -36,15 +36,13 @@ class ClusterCache(CachingBackend):
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
-        return self._run(name, self._values.add(name, value, self._ttl_ms(timeout)), True, fail_fast=True)
+        return self._run(name, self._values.add(name, value, self._ttl_ms(timeout)), True)
 
     async def aadd(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(
-            name, self._values.add(name, value, self._ttl_ms(timeout)), True, fail_fast=True
-        )
+        return await self._arun(name, self._values.add(name, value, self._ttl_ms(timeout)), True)
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self.make_and_validate_key(key, version=version)
@@ -105,11 +103,8 @@ class ClusterCache(CachingBackend):
         :meth:`invalidate` for ``tags``.
         """
         name = self.make_and_validate_key(key, version=version)
-        if nx or xx:
-            steps = self._values.set_if(name, value, self._ttl_ms(timeout), tags, exists=_must_exist(nx, xx))
-        else:
-            steps = self._values.set({name: value}, self._ttl_ms(timeout), tags)
-        return self._run(name, steps, False, fail_fast=True)
+        steps = self._values.set({name: value}, self._ttl_ms(timeout), self._ignore_exceptions, tags, nx, xx)
+        return self._run(name, steps, False)
 
     async def aset(
         self,
@@ -124,11 +119,8 @@ class ClusterCache(CachingBackend):
     ) -> bool:
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
-        if nx or xx:
-            steps = self._values.set_if(name, value, self._ttl_ms(timeout), tags, exists=_must_exist(nx, xx))
-        else:
-            steps = self._values.set({name: value}, self._ttl_ms(timeout), tags)
-        return await self._arun(name, steps, False, fail_fast=True)
+        steps = self._values.set({name: value}, self._ttl_ms(timeout), self._ignore_exceptions, tags, nx, xx)
+        return await self._arun(name, steps, False)
 
     def get_or_set(
         self,
@@ -211,11 +203,11 @@ class ClusterCache(CachingBackend):
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
-        return self._run(next(iter(names), ""), self._values.get_many(names), {})
+        return self._run("", self._values.get_many(names, self._ignore_exceptions), {})
 
     async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
-        return await self._arun(next(iter(names), ""), self._values.get_many(names), {})
+        return await self._arun("", self._values.get_many(names, self._ignore_exceptions), {})
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
@@ -237,23 +229,23 @@ class ClusterCache(CachingBackend):
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
         values = {name: data[key] for name, key in self._make_full_keys(data, version).items()}
-        self._run(next(iter(values), ""), self._values.set(values, self._ttl_ms(timeout)), False)
+        self._run("", self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions), False)
         return []
 
     async def aset_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
         values = {name: data[key] for name, key in self._make_full_keys(data, version).items()}
-        await self._arun(next(iter(values), ""), self._values.set(values, self._ttl_ms(timeout)), False)
+        await self._arun("", self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions), False)
         return []
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         names = self._make_full_keys(keys, version)
-        self._run(next(iter(names), ""), self._values.delete(names), None)
+        self._run("", self._values.delete(names), None)
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         names = self._make_full_keys(keys, version)
-        await self._arun(next(iter(names), ""), self._values.delete(names), None)
+        await self._arun("", self._values.delete(names), None)
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""
@@ -395,12 +387,6 @@ class ClusterCache(CachingBackend):
         return AsyncCacheLock(
             self._aclient, name, **lock_settings(timeout, blocking, blocking_timeout, outage)
         )
-
-
-def _must_exist(nx: bool, xx: bool) -> bool:
-    if nx and xx:
-        raise UsageError("nx and xx are mutually exclusive")
-    return xx
 
 
 def _round_to_seconds(remaining_ms: int | None) -> int | None:

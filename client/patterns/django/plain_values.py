@@ -13,6 +13,7 @@ from pycluster.client.errors import (
     ClusterError,
     NoPermissionError,
     ResponseError,
+    UsageError,
     WrongTypeError,
     error_from_reply,
     raise_first_error,
@@ -51,6 +52,7 @@ from pycluster.client.patterns.values.parts import free_parts, part_keys, read_r
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import KeyReads, Request
+from pycluster.client.routing.circuit_breaker import is_outage
 
 log = logging.getLogger(__name__)
 
@@ -144,7 +146,7 @@ class PlainValues:
             self._unreadable.append(key)
             return default
 
-    def get_many(self, keys: Mapping[str, Any]) -> Steps[dict[Any, Any]]:
+    def get_many(self, keys: Mapping[str, Any], fail_open: bool = False) -> Steps[dict[Any, Any]]:
         """Return the values that exist. ``keys`` maps each full key to its name in the result."""
         check_plain_read(next(iter(keys), ""))
         if self.near is not None:
@@ -155,7 +157,11 @@ class PlainValues:
         for (key, name), raw in zip(keys.items(), replies, strict=True):
             if raw is not None:
                 if (value := decode_plain(raw)) is MISSING:
-                    value = yield from self.resolve(key, raw, MISSING)
+                    try:
+                        value = yield from self.resolve(key, raw, MISSING)
+                    except ClusterError as exc:
+                        if not (fail_open and is_outage(exc)):
+                            raise
                 if value is not MISSING:
                     found[name] = value
         return found
@@ -194,7 +200,7 @@ class PlainValues:
 
     def tag_versions(self, tags: Iterable[str], ttl_ms: int | None) -> Steps[bytes]:
         """Return the current versions of tags, for :meth:`add`. Raises UsageError for an invalid name."""
-        return Tags.of(self.tag_prefix, tags).ensure_versions(_tag_ttl_ms(ttl_ms))
+        return Tags.of(self.tag_prefix, tags or ()).ensure_versions(_tag_ttl_ms(ttl_ms))
 
     def invalidate(self, tags: Tags) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
@@ -204,20 +210,40 @@ class PlainValues:
             drop_copies(tags.keys)
 
     def set(
-        self, values: Mapping[str, Any], ttl_ms: int | None, tags: Iterable[str] = (), condition: str = ""
+        self,
+        values: Mapping[str, Any],
+        ttl_ms: int | None,
+        fail_open: bool = False,
+        tags: Iterable[str] = (),
+        nx: bool = False,
+        xx: bool = False,
     ) -> Steps[bool]:
         """Set keys, and return whether all were set. Locks with the same names remain held.
 
         Args:
             values: The value of each key.
             ttl_ms: The TTL, None for no expiry, or 0 to delete the keys.
+            fail_open: Whether the caller ignores outages. A value that cannot be replaced is then deleted.
             tags: The values' tags.
-            condition: ``XX`` to set only the keys that exist.
+            nx: Set a single key only if it has no valid value.
+            xx: Set a single key only if it has a valid value.
         """
+        if nx:
+            if xx:
+                raise UsageError("nx and xx are mutually exclusive")
+            ((key, value),) = values.items()
+            return (yield from self.add(key, value, ttl_ms, (yield from self.tag_versions(tags, ttl_ms))))
+        if xx and not (yield from self.exists(*values)):
+            return False
         if ttl_ms == 0:
-            return all((yield from self.delete(values))) or not condition
-        versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
-        options, access = _set_options(ttl_ms, condition), WRITE if condition else IDEMPOTENT
+            return all((yield from self.delete(values))) or not xx
+        try:
+            versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
+        except ClusterError as exc:
+            if fail_open and is_outage(exc):
+                yield from self._delete_outdated(list(values))
+            raise
+        options, access = _set_options(ttl_ms, "XX" if xx else ""), WRITE if xx else IDEMPOTENT
         requests = read_references(values) if self._has_seen_parts else []
         first = len(requests)
         for key, value in values.items():
@@ -233,18 +259,21 @@ class PlainValues:
         stored, probes = replies[first:end], replies[end:]
         if any(probes):
             yield from self._preserve_locks(zip(values, stored, probes, strict=True))
-        raise_first_error(stored)
+        try:
+            raise_first_error(stored)
+        except ClusterError:
+            if fail_open:
+                codes = zip(values, (getattr(one, "code", "") for one in stored), strict=True)
+                yield from self._delete_outdated([key for key, code in codes if code == "OOM"])
+            raise
         if first:
             yield from free_parts(values, replies[:first])
         return None not in stored
 
-    def set_if(
-        self, key: str, value: Any, ttl_ms: int | None, tags: Iterable[str], *, exists: bool
-    ) -> Steps[bool]:
-        """Set a key only if it has a valid value, or only if it has none. Return whether it was set."""
-        if exists:
-            return (yield from self.exists(key)) and (yield from self.set({key: value}, ttl_ms, tags, "XX"))
-        return (yield from self.add(key, value, ttl_ms, (yield from self.tag_versions(tags or (), ttl_ms))))
+    def _delete_outdated(self, keys: list[str]) -> Steps[None]:
+        """Delete the values that a failed write has left, but no locks with the same names."""
+        starts = zip(keys, (yield from self.read_starts(keys)), strict=True)
+        yield from self.delete([key for key, raw in starts if raw and (raw[0] == MAGIC or is_integer(raw))])
 
     def _preserve_locks(self, writes: Iterable[tuple[str, Any, Any]]) -> Steps[None]:
         """Preserve the overwritten locks, given each key with the replies to its SET and its probe."""

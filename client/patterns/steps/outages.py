@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args
 
 import attrs
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
-from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.errors import ClusterDownError, ClusterError, UsageError
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
+from pycluster.client.protocol.request import Request
+from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import (
     CircuitBreaker,
-    RetryBudget,
     is_incomplete_index,
     is_outage,
     is_pool_exhausted,
@@ -31,8 +32,11 @@ AnyCluster: TypeAlias = Cluster[Any] | AsyncCluster[Any]
 
 R = TypeVar("R")
 
+_RESULT_TYPES: Final = frozenset({bytes, str, int, list, type(None)})
+_SKIPPED: Final = "CLUSTERDOWN the command was not sent, because its shard is unavailable"
 
-def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
+
+def is_available(breaker: CircuitBreaker, key: Argument) -> Steps[bool]:
     """Return whether the circuit breaker allows a request for ``key``, sending a probe if one is due."""
     probe = breaker.check(key)
     if isinstance(probe, bool):
@@ -50,7 +54,9 @@ def is_available(breaker: CircuitBreaker, key: str) -> Steps[bool]:
     return available
 
 
-def record_failure(breaker: CircuitBreaker, key: str, error: ClusterError) -> None:
+def record_failure(
+    breaker: CircuitBreaker, key: Argument, error: ClusterError, is_partial: bool = False
+) -> None:
     """Log ``error`` if it indicates an outage, and trip the circuit breaker if reads fail too."""
     if is_write_refusal(error):
         if breaker.should_log_refusal():
@@ -58,8 +64,27 @@ def record_failure(breaker: CircuitBreaker, key: str, error: ClusterError) -> No
     elif is_incomplete_index(error):
         if breaker.should_log_refusal():
             log.warning("cannot search for %s: %s", key, error)
-    elif is_unavailable(error) and not is_pool_exhausted(error) and breaker.trip(key):
-        log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
+    elif is_unavailable(error) and not is_pool_exhausted(error) and _SKIPPED not in error.args:
+        is_new = breaker.trip(key, error._failed_slot, is_partial=is_partial)
+        if is_new:
+            log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
+
+
+def send_to_available(breaker: CircuitBreaker, requests: Sequence[Request[Any]]) -> Steps[list[Any]]:
+    """Like :class:`SendAll`, but the requests for a shard whose circuit breaker is open fail at once."""
+    allowed = {}
+    for index, request in enumerate(requests):
+        if request.key is None or (yield from is_available(breaker, request.key)):
+            allowed[index] = request
+    replies = iter((yield SendAll(list(allowed.values()), hurry=breaker.budget)))
+    return [next(replies) if at in allowed else ClusterDownError(_SKIPPED) for at in range(len(requests))]
+
+
+def _record_failures(breaker: CircuitBreaker, requests: Sequence[Request[Any]], replies: list[Any]) -> None:
+    errors = {reply: at for at, reply in enumerate(replies) if isinstance(reply, ClusterError)}
+    is_partial = not _RESULT_TYPES.isdisjoint(map(type, replies))
+    for error, at in errors.items():
+        record_failure(breaker, requests[at].key or "", error, is_partial)
 
 
 @attrs.frozen(eq=False)
@@ -84,11 +109,12 @@ class OutagePolicy:
     def run_with_fallback(self, key: str, steps: Steps[R], fallback: Callable[[bool], R]) -> Steps[R]:
         """Run ``steps`` for ``key``. During an outage, return ``fallback(allowed)``.
 
+        Pass an empty ``key`` for a batch that spans shards.
         In "raise" mode, this waits as long as any other command, because a failover may complete in time.
         """
         if self.mode == "raise":
             return (yield from steps)
-        if not self.breaker.is_open or (yield from is_available(self.breaker, key)):
+        if not self.breaker.is_open or not key or (yield from is_available(self.breaker, key)):
             try:
                 return (yield from self.run_fail_fast(key, steps))
             except ClusterError as exc:
@@ -101,29 +127,29 @@ class OutagePolicy:
         """Run ``steps`` with fail-fast limits, except in "raise" mode. Errors are always raised."""
         if self.mode == "raise":
             return (yield from steps)
+        breaker = self.breaker
         try:
-            return (yield from with_fail_fast(steps, self.breaker.budget))
+            step = next(steps)
+            while True:
+                try:
+                    if type(step) is Send or type(step) is SendAll:
+                        step.hurry = step.hurry or breaker.budget
+                    if type(step) is SendAll and breaker.is_open and not step.cleanup:
+                        reply = yield from send_to_available(breaker, step.requests)
+                    else:
+                        reply = yield step
+                except GeneratorExit:
+                    steps.close()
+                    raise
+                except BaseException as exc:
+                    step = steps.throw(exc)
+                else:
+                    if type(step) is SendAll and not _RESULT_TYPES.issuperset(map(type, reply)):
+                        _record_failures(breaker, step.requests, reply)
+                    step = steps.send(reply)
+        except StopIteration as stop:
+            result: R = stop.value
+            return result
         except ClusterError as exc:
-            record_failure(self.breaker, key, exc)
+            record_failure(breaker, key, exc)
             raise
-
-
-def with_fail_fast(steps: Steps[R], hurry: RetryBudget) -> Steps[R]:
-    """Wrap ``steps`` so that single commands and cleanup commands fail fast."""
-    try:
-        step = next(steps)
-        while True:
-            if isinstance(step, Send) or (isinstance(step, SendAll) and step.cleanup):
-                step.hurry = step.hurry or hurry
-            try:
-                reply = yield step
-            except GeneratorExit:
-                steps.close()
-                raise
-            except BaseException as exc:
-                step = steps.throw(exc)
-            else:
-                step = steps.send(reply)
-    except StopIteration as stop:
-        result: R = stop.value
-        return result

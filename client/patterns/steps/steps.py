@@ -118,11 +118,6 @@ def read_request(*args: Argument) -> Request[Any]:
     return Request(args, args[1], IDEMPOTENT, None, True)
 
 
-def idempotent_request(args: tuple[Argument, ...]) -> Request[Any]:
-    """Like :func:`read_request`, for a tuple that may also be an idempotent write."""
-    return Request(args, args[1], IDEMPOTENT, None, True)
-
-
 def blocking_request(*args: Argument, key: str, block_ms: int) -> Request[Any]:
     """Build a request that may block on the server for ``block_ms``. It does not use a multiplexed
     connection.
