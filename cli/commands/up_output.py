@@ -79,7 +79,7 @@ def config_warnings(path: Path, config: ClusterConfig, options: UpOptions, seen:
     elif options.nodes is None and seen.config is None and seen.joiner is None:
         notes += unused_cores_notes(config)
     if not seen.is_running or settings.keys() & {"consistency", "ack-replicas"}:
-        notes += ack_replicas_warnings(config, min_replica_count(directory, config))
+        notes += _ack_warnings(directory, config, options, seen)
     if settings.get("requirepass"):
         notes += password_warnings(config, settings)
     if options.port_numbers("memcached") or settings.keys() & {"requirepass", "aclfile", USERS}:
@@ -89,6 +89,21 @@ def config_warnings(path: Path, config: ClusterConfig, options: UpOptions, seen:
     if USED_CONFIG_FILE_KEY in click.get_current_context().meta:
         notes += config_file_user_notes(path, config, settings)
     return notes
+
+
+def _ack_warnings(
+    directory: ClusterDirectory, config: ClusterConfig, options: UpOptions, seen: Observation
+) -> list[str]:
+    """Warn about too few replicas for acknowledged writes.
+
+    Unless writes fail already, the replicas that automatic placement has yet to add are counted.
+    """
+    replicas = min_replica_count(directory, config)
+    is_changing = seen.placement is None or options.placement.differs_from(seen.placement)
+    placement = options.placement if is_changing else seen.placement
+    if placement is not None and placement.is_auto and replicas >= config.ack_replicas:
+        replicas = max(replicas, placement.replicas or 0)
+    return ack_replicas_warnings(config, replicas)
 
 
 def replicas_warnings(options: UpOptions, directory: ClusterDirectory) -> list[str]:

@@ -3,11 +3,12 @@
 from pathlib import Path
 
 import attrs
+import click
 import pytest
 from support.layouts import GIB, even_cluster, host_nodes, with_spares
 from unit.cluster.plans import planned_cluster_map
 
-from pycluster.cli.commands.up_output import replicas_warnings
+from pycluster.cli.commands.up_output import config_warnings, replicas_warnings
 from pycluster.cli.slots.auto_placement import describe_effect, describe_steps
 from pycluster.cli.slots.host_drain import preview_drain
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
@@ -18,8 +19,9 @@ from pycluster.cluster.placement.steps import MoveSlots
 from pycluster.supervisor.changes.options.host_options import HostOptions
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.changes.procedure import plan_options
 from pycluster.supervisor.diagnostics.auto_placement import PlacementReport, check_replica_counts
-from pycluster.supervisor.directory.bus_state import write_initial_state
+from pycluster.supervisor.directory.bus_state import load_cluster_map, write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
 
@@ -168,3 +170,18 @@ def test_original_replicas_option_is_accepted_with_a_warning_after_a_change(tmp_
         UpOptions(replicas=1, placement=PlacementOptions("auto", 1)),
     ):
         assert replicas_warnings(options, directory) == []
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_ack_warning_counts_the_declared_replicas(replicas: int, tmp_path: Path) -> None:
+    directory, hosts = ClusterDirectory(tmp_path), HostOptions(bus_port=17000)
+    placement, settings = PlacementOptions("auto", replicas), {"consistency": "acknowledged"}
+    options = UpOptions(nodes=2, replicas=replicas, hosts=hosts, placement=placement, settings=settings)
+    plan = plan_options(directory, options, is_running=False)
+    write_initial_state(directory, plan.config, is_auto=True)
+    directory.config_file.touch()
+    existing = attrs.evolve(plan.seen, cluster_map=load_cluster_map(directory))
+    for given, seen in ((options, plan.seen), (UpOptions(), existing)):
+        with click.Context(click.Command("up")):
+            notes = config_warnings(tmp_path, plan.config, given, seen)
+        assert any("the only replica" in note for note in notes) == (replicas == 1)
