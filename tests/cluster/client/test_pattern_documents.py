@@ -119,10 +119,13 @@ def test_django_example_caches_pages_and_sessions(
 
 CELERY_CHECK = """
 from celery.contrib.testing.worker import start_worker
-from tasks import add, app
+from tasks import add, app, wait_for
 
 with start_worker(app, perform_ping_check=False, pool="threads", shutdown_timeout=30):
     assert add.delay(1, 2).get(timeout=60) == 3
+    # Without the subscription, the result's message is missed.
+    app.backend.result_consumer.consume_from = lambda task_id: None
+    assert wait_for(add.apply_async((2, 3), countdown=0.2), 60) == 5
 """
 
 
