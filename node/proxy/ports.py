@@ -19,6 +19,7 @@ from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT, ProxyConfig, ProxyPort
 from pycluster.node.proxy.takeover import Channels, service_of
 from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.sockets.client_sockets import port_of
+from pycluster.runtime.sockets.listeners import start_listening
 from pycluster.runtime.sockets.tcp_links import link_timeout_s
 
 log = logging.getLogger(__name__)
@@ -145,9 +146,10 @@ class ProxyPorts:
 
     def _start(self, port: ProxyPort, predecessor: socket.socket | None) -> None:
         config, timeout_ms = self._config, effective_timeout_ms(port, self._config)
+        sockets = [each for each in self._sockets if port_of(each) == port.port]
         proxy = Proxy(
             port=port.port,
-            sockets=[each.fileno() for each in self._sockets if port_of(each) == port.port],
+            sockets=[each.fileno() for each in sockets],
             protocol="memcached" if port.is_memcached else "redis",
             purpose=port.purpose,
             database=port.database,
@@ -160,6 +162,8 @@ class ProxyPorts:
         proxy.set_nodes(self.routes.to_target(port.plain_port, config.local_nodes))
         if predecessor is not None:
             proxy.expect_clients(self.expected_clients.pop(port.port, 0))
+        for each in sockets:
+            start_listening(each)
         proxy.start(None if predecessor is None else predecessor.fileno())
         self._running[port.port] = _Running(port, config.workers, timeout_ms, proxy, LoadMonitor(proxy))
         log.info("serving port %d", port.port)

@@ -3,6 +3,9 @@ may need them.
 
 Clients that connect while a node, the proxy, the bus or the supervisor is being replaced therefore wait in
 the listen backlog. Each port also has a companion Unix socket where possible.
+
+While one of several hosts starts or stops, its proxy ports refuse TCP connections instead, so that clients
+try another host.
 """
 
 import errno
@@ -14,9 +17,10 @@ from pathlib import Path
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.sockets.client_sockets import listen_unix, port_of, set_socket_permissions
-from pycluster.runtime.sockets.listeners import open_listeners
+from pycluster.runtime.sockets.listeners import open_listeners, stop_listening
 from pycluster.runtime.sockets.shared_sockets import UnresponsiveHolderError, fetch_sockets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.errors import InputError, port_error
@@ -51,13 +55,21 @@ class PlainSockets:
         for sockets in self._by_port.values():
             _update_permissions(sockets, config)
         for port in sorted(self._missing_ports(config)):
-            sockets = _listen(config.bind, port)
+            # A running proxy may be from release 0.7.0, which never calls `listen`.
+            awaits_proxy = port in self._proxy_ports and lock_holder(directory.proxy_pid_file) is None
+            sockets = _listen(config.bind, port, is_deferred=awaits_proxy and has_other_hosts(directory))
             self._by_port[port] = [*sockets, *_listen_unix(directory, config, port)]
 
     def descriptors(self, ports: Collection[int] | None = None) -> tuple[int, ...]:
         """Return the socket descriptors of the given ports, or of all ports except the proxy's."""
         chosen = [port for port in self._by_port if port not in self._proxy_ports] if ports is None else ports
         return tuple(each.fileno() for port in chosen for each in self._by_port.get(port, ()))
+
+    def refuse_proxy_clients(self) -> None:
+        """Refuse new TCP connections to the proxy ports. Accepted connections stay open."""
+        for port in self._proxy_ports:
+            for each in self._by_port.get(port, ()):
+                stop_listening(each)
 
     def close(self) -> None:
         """Close this process's descriptors. Other processes keep theirs."""
@@ -119,10 +131,10 @@ def _is_in_use(bind: str, port: int) -> bool:
     return False
 
 
-def _listen(bind: str, port: int) -> list[socket.socket]:
+def _listen(bind: str, port: int, *, is_deferred: bool) -> list[socket.socket]:
     """Listen on all `--bind` addresses that exist on this host. Raises `InputError`."""
     try:
-        return open_listeners(bind, port)
+        return open_listeners(bind, port, is_deferred=is_deferred)
     except OSError as exc:
         if exc.errno == errno.EADDRINUSE:
             raise InputError(f"port {port} is in use") from exc

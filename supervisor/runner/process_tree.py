@@ -224,6 +224,9 @@ class ProcessTree:
             # their data for a restart.
             create_shutdown_marker(self.directory.path)
         await self.follower.stop()
+        if is_multi_host:
+            # This precedes the drain, because drained clients reconnect at once.
+            self._sockets.refuse_proxy_clients()
         await self.proxy.stop()
         await self._children.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
