@@ -292,7 +292,7 @@ mod tests {
     #[test]
     fn debug_sleep_counts_in_slowlog_and_latency_monitor() {
         let mut node = node_with_debug();
-        node.run("CONFIG SET latency-monitor-threshold 100");
+        node.run("CONFIG SET latency-monitor-threshold 100 slowlog-log-slower-than 100000");
         assert_eq!(node.run("DEBUG SLEEP 0.2"), "");
         assert!(matches!(node.session.waiting, WaitReason::Until(200_001)));
         node.session.waiting = WaitReason::No;
