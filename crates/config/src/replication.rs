@@ -5,8 +5,10 @@ use pycluster_system::tcp_liveness::link_timeout;
 use super::Config;
 
 const BACKLOG_BYTES_DEFAULT: u64 = 10 << 20;
-/// A port's default timeout is the link timeout. `NOACK` must arrive earlier, because it names the cause.
-const ACK_TIMEOUT_LEAD_MS: i64 = 1_000;
+/// How much shorter the default `ack-timeout` is than the link timeout. The remainder is the node timeout plus one
+/// retransmission. `NOACK` names the cause, so it must arrive before the Python client abandons its attempt.
+const ACK_TIMEOUT_LEAD_MS: i64 = 2_750;
+const DERIVED_ACK_TIMEOUT_MS_MIN: i64 = 1_000;
 
 /// When the reply to a write is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +76,7 @@ impl Config {
     #[inline]
     pub fn ack_timeout_ms(&self) -> i64 {
         match self.replication.ack_timeout_ms {
-            0 => link_timeout().as_millis() as i64 - ACK_TIMEOUT_LEAD_MS,
+            0 => (link_timeout().as_millis() as i64 - ACK_TIMEOUT_LEAD_MS).max(DERIVED_ACK_TIMEOUT_MS_MIN),
             timeout_ms => timeout_ms,
         }
     }
