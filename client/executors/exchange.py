@@ -159,6 +159,8 @@ def run_round_trips(
     Two deadlocks are avoided. All threads acquire connections in the same order. While any send buffer is
     full, replies are read from all nodes, because a server whose replies are not read stops reading commands.
     """
+    # Connecting to a silent node uses up half of the time, which the remaining nodes then get back.
+    extended_ms = min(latest_ms, deadline_ms + (deadline_ms - now_ms) // 2)
     try:
         is_sending = False
         for trip in sorted(trips, key=_address_of) if len(trips) > 1 else trips:
@@ -167,7 +169,7 @@ def run_round_trips(
                     trip.pool = pool_of(trip.address)
                     trip.connection = trip.pool.acquire(trip.borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
                 except ClusterError as exc:
-                    trip.error = exc
+                    trip.error, deadline_ms = exc, max(deadline_ms, extended_ms)
             is_sending |= trip.send_some()
         if is_sending:
             deadline_ms = _send_remaining(trips, deadline_ms, latest_ms)

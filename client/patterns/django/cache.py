@@ -228,16 +228,18 @@ class ClusterCache(CachingBackend):
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        values = {name: data[key] for name, key in self._make_full_keys(data, version).items()}
-        self._run("", self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions), False)
-        return []
+        unstored = self._make_full_keys(data, version)
+        values = {name: data[key] for name, key in unstored.items()}
+        steps = self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions, unstored=unstored)
+        return [] if self._run("", steps, not self.enabled) else list(unstored.values())
 
     async def aset_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        values = {name: data[key] for name, key in self._make_full_keys(data, version).items()}
-        await self._arun("", self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions), False)
-        return []
+        unstored = self._make_full_keys(data, version)
+        values = {name: data[key] for name, key in unstored.items()}
+        steps = self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions, unstored=unstored)
+        return [] if await self._arun("", steps, not self.enabled) else list(unstored.values())
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         names = self._make_full_keys(keys, version)

@@ -217,6 +217,7 @@ class PlainValues:
         tags: Iterable[str] = (),
         nx: bool = False,
         xx: bool = False,
+        unstored: dict[str, Any] | None = None,
     ) -> Steps[bool]:
         """Set keys, and return whether all were set. Locks with the same names remain held.
 
@@ -227,6 +228,7 @@ class PlainValues:
             tags: The values' tags.
             nx: Set a single key only if it has no valid value.
             xx: Set a single key only if it has a valid value.
+            unstored: If only some writes fail, the keys of the other writes are removed from this dict.
         """
         if nx:
             if xx:
@@ -262,6 +264,9 @@ class PlainValues:
         try:
             raise_first_error(stored)
         except ClusterError:
+            for key, reply in zip(values, stored, strict=True):
+                if unstored and not isinstance(reply, Exception):
+                    del unstored[key]
             if fail_open:
                 codes = zip(values, (getattr(one, "code", "") for one in stored), strict=True)
                 yield from self._delete_outdated([key for key, code in codes if code == "OOM"])

@@ -8,6 +8,7 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import anyio
 import pytest
@@ -17,7 +18,9 @@ from client_servers.scripted import OK, ScriptedServer, reply_sequence, slots_re
 from client_servers.valkey import StandaloneValkey
 
 from pycluster.client import Cluster, ClusterError
+from pycluster.client.address import Address
 from pycluster.client.errors import DeadlineExceededError
+from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.steps.steps import read_request, write_request
@@ -143,13 +146,22 @@ def test_batches_skip_only_the_failed_shard(shards: Any, is_async: bool) -> None
         assert call("get_many", [GOOD, BAD]) == {GOOD: 1}
         bad.received.clear()
         assert call("get_many", [BAD, GOOD]) == {GOOD: 1}
-        call("set_many", {BAD: 2, GOOD: 2}, None)
+        assert call("set_many", {BAD: 2, GOOD: 2}, None) == [BAD]
         call("delete_many", [BAD, GOOD])
         assert not call("set", GOOD, 3, tags=[BAD])
         assert (good.count(b"SET", b":1:{bar}", b"2"), good.count(b"UNLINK", b":1:{bar}")) == (1, 2)
         call("invalidate", BAD, GOOD)
         assert good.received[-1][1].endswith(b"tag:{bar}")
         assert not bad.received
+
+
+def test_failed_connection_leaves_the_next_node_its_time() -> None:
+    pool = Mock()
+    pool.acquire.side_effect = DeadlineExceededError("the reply", None, maybe_executed=False)
+    for latest_ms in (5_000, 0):
+        trips = [RoundTrip(Address("127.0.0.1", port), b"PING\r\n", b"\1", []) for port in (1, 2)]
+        run_round_trips(trips, lambda _address: pool, 0, 1_000, latest_ms)
+    assert [each.kwargs["deadline_ms"] for each in pool.acquire.mock_calls] == [1_000, 1_500, 1_000, 1_000]
 
 
 def test_failed_tag_read_trips_the_breaker_of_the_tags_shard(shards: Any) -> None:
@@ -169,11 +181,11 @@ def test_ignored_oom_deletes_the_old_value(is_async: bool) -> None:
         Cluster(*valkey.address) as cluster,
         django_caller(valkey.address, is_async) as call,
     ):
-        call("set_many", {"a": "old", "b": 1, "c": "old"})
+        assert call("set_many", {"a": "old", "b": 1, "c": "old"}) == []
         assert cluster.lock(":1:lock", timeout=60).acquire()
         cluster.execute("CONFIG", "SET", "maxmemory", 1)
         assert not call("set", "a", "new")
-        call("set_many", {"b": 2, "lock": 2})
+        assert call("set_many", {"b": 2, "lock": 2}) == ["b", "lock"]
         with pytest.raises(ClusterError, match="OOM"):
             ClusterCache(f"redis://{valkey.address}", {}).set("c", "new")
         assert call("get_many", "abc") == {"c": "old"}
