@@ -32,7 +32,7 @@ from pycluster.client.errors import (
 from pycluster.client.executors.async_connections import AsyncConnections
 from pycluster.client.executors.async_exchange import AsyncRoundTrip, request_all, run_round_trips
 from pycluster.client.forks import check_fork, track_forks
-from pycluster.client.options import ClientOptions, ReadFrom
+from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
@@ -66,7 +66,6 @@ class AsyncExecutor:
         self.options = options
         self.router = Router(seeds, options, clock.new_rng())
         self.connections = AsyncConnections(options)
-        self._reads_from_replicas = options.read_from is not ReadFrom.PRIMARY
         self._refresh_lock: anyio.Lock | None = None  # created lazily, in the event loop that uses it
         self._loop: object = None
         self._is_current_loop = unbound_loop_check
@@ -247,7 +246,7 @@ class AsyncExecutor:
             deadline_ms = now_ms() + timeout_ms
             await self.ensure_slots_loaded(deadline_ms)
             timeout_ms = max(1, deadline_ms - now_ms())
-        fan_out = FanOut.from_chunk(requests, self.options.decode_responses, self._reads_from_replicas)
+        fan_out = FanOut.from_chunk(requests, self.options.decode_responses, self.router.reads_from_replicas)
         session = add_tokens(fan_out, self.options)
         try:
             failed, deadline_ms = await self._send_all(fan_out, timeout_ms, retries_max is not None)

@@ -14,7 +14,6 @@ from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.errors import ClosedError, ClusterError, ResponseError
 from pycluster.client.executors.exchange import Progress, RoundTrip, run_round_trips
 from pycluster.client.forks import IS_CURRENT, check_fork
-from pycluster.client.options import ReadFrom
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.fan_out import CHUNK_BYTES_MAX, FanOut
@@ -45,7 +44,7 @@ class Transport:
 
     def __init__(self, router: Router) -> None:
         self.router, self._timeout_ms = router, router.options.timeout_ms
-        self.reads_from_replicas = router.options.read_from is not ReadFrom.PRIMARY
+        self.reads_from_replicas = router.reads_from_replicas
         self.pools: dict[Address, ConnectionPool] = {}
         self.closed = False
 

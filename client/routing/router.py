@@ -61,9 +61,9 @@ class Router:
     refresh: RefreshPolicy = attrs.field(factory=RefreshPolicy, init=False)
     scripts: dict[str, Argument] = attrs.field(factory=dict, init=False)
     # Precomputed, because every command needs it.
-    _reads_from_replicas: bool = attrs.field(init=False)
+    reads_from_replicas: bool = attrs.field(init=False)
 
-    @_reads_from_replicas.default
+    @reads_from_replicas.default
     def _default_reads_from_replicas(self) -> bool:
         return self.options.read_from is not ReadFrom.PRIMARY
 
@@ -81,7 +81,7 @@ class Router:
         :meth:`address_for_slot`.
         """
         key = request.key
-        if type(key) is not str or "{" in key or self._reads_from_replicas:
+        if type(key) is not str or "{" in key or self.reads_from_replicas:
             return self.address_for_slot(self.slot_of(request), request.access)
         return self.slots.primary(crc_hqx(key.encode("utf-8", "surrogateescape"), 0) & (SLOT_COUNT - 1))
 
@@ -98,13 +98,13 @@ class Router:
         if slot is None:
             primaries = self.slots.primaries()
             return self.rng.choice(primaries) if primaries else None
-        if self._reads_from_replicas and access is Access.READ and not primary_only:
+        if self.reads_from_replicas and access is Access.READ and not primary_only:
             return self.slots.pick_read_node(slot, self.options.read_from, self.rng)
         return self.slots.primary(slot)
 
     def group_by_node(self, fan_out: FanOut) -> dict[Address | None, list[int]]:
         """Group the positions of commands by the result of :meth:`address_for_slot`."""
-        if not self._reads_from_replicas:
+        if not self.reads_from_replicas:
             by_primary = self.slots.group_by_primary(fan_out.commands)
             if None not in by_primary:
                 return by_primary
