@@ -36,6 +36,7 @@ FIRST_TIER = (
     "differential/test_json_commands.py::test_replies",
     "cluster/client/test_probabilistic_commands.py",
     # The README's highlights, end to end.
+    "cluster/client/test_django_round_trips.py",
     "differential/test_memory_overhead.py",
     "differential/test_hit_rates.py::test_new_small_keys_survive_in_a_cache_full_of_large_values",
     "cluster/test_failover.py::test_killed_primary_fails_over_without_data_loss",

@@ -95,6 +95,8 @@ def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_pa
     result = run_publish(tmp_path, path)
     assert result.exit_code == 0
     page = (tmp_path / PAGE).read_text()
+    # `scripts/bench django` generates the tables before this marker.
+    page = page.partition("<!-- end: django-methods -->")[2]
     assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 2
     assert f"| CPU per GET, one client | 2.00 us |{' 1.00 us (0.50x) |' * 4}\n" in page
     assert f"| pylibmc, memcached |{' 0.50x |' * 5}\n" in page
