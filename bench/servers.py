@@ -117,7 +117,7 @@ def _valkey_binary() -> Path:
 def running_server(
     kind: ServerKind, *, core: int | None, options: Iterable[str] = (), directory: Path | None = None
 ) -> Iterator[Server]:
-    """Start a server on a free port, wait until it responds, and stop it when the block exits.
+    """Start a server on a free loopback port, wait until it responds, and stop it when the block exits.
 
     Args:
         kind: The server program.
@@ -130,7 +130,7 @@ def running_server(
             its port.
     """
     port = find_free_port_range(1)
-    argv = [*kind.argv, "--port", str(port), *NO_PERSISTENCE_OPTIONS, *options]
+    argv = [*kind.argv, "--bind", "127.0.0.1", "--port", str(port), *NO_PERSISTENCE_OPTIONS, *options]
     with running_process(
         kind.name, argv, lambda: send_inline(port, b"PING") == b"+PONG", core=core, directory=directory
     ) as pid:

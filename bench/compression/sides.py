@@ -15,7 +15,7 @@ PIPELINE = 16
 KEY_FORMAT = b"key:%012d"
 """The keys of the load generator."""
 SET_FORMAT = b"*3\r\n$3\r\nSET\r\n$16\r\n" + KEY_FORMAT + b"\r\n$%d\r\n%b\r\n"
-_SERVER_OPTIONS = ("--bind", "127.0.0.1", "--enable-debug-command", "local")
+_SERVER_OPTIONS = ("--enable-debug-command", "local")
 _FILL_PIPELINE = 64
 _CHECKED_KEYS = 100
 

@@ -1,7 +1,7 @@
 """Hit rates just after a failover, when the new primary has seen every write but no read."""
 
 from pycluster.bench.errors import BenchError
-from pycluster.bench.hitrate.replay import SERVER_OPTIONS, ServerCache, connect, replay, set_memory_limit
+from pycluster.bench.hitrate.replay import ServerCache, connect, replay, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace
 from pycluster.bench.servers import info, running_server, server_kind, wait_for
 from pycluster.bench.wire import encode
@@ -9,7 +9,7 @@ from pycluster.bench.wire import encode
 REQUESTS_PER_ENTRY = 5
 """The measurement covers this many requests per cache entry."""
 # The backlog counts against `maxmemory`, so it must be small compared with the cache.
-_OPTIONS = (*SERVER_OPTIONS, "--repl-backlog-size", "16384", "--repl-diskless-sync-delay", "0")
+_OPTIONS = ("--repl-backlog-size", "16384", "--repl-diskless-sync-delay", "0")
 _WAIT_TIMEOUT_MS = 60_000
 
 

@@ -9,7 +9,6 @@ from pycluster.bench.hitrate.traces import Trace
 from pycluster.bench.servers import info, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
-SERVER_OPTIONS = ("--bind", "127.0.0.1")
 # Requests per script call. Eviction runs before each script, not during it.
 _KEYS_PER_SCRIPT_CALL = 10
 # Script calls per pipeline. Kept small because client buffers count against `maxmemory`.
@@ -66,14 +65,14 @@ class ServerCache:
             BenchError: The server failed to start or rejected a request.
         """
         capacity_bytes = self.capacity_bytes(trace, entries)
-        with running_server(server_kind(self.server), core=None, options=SERVER_OPTIONS) as server:
+        with running_server(server_kind(self.server), core=None) as server:
             connection = connect(server.port)
             set_memory_limit(connection, server.port, capacity_bytes, self.policy)
             return replay(connection, trace, duration_s=self.duration_s)
 
     def capacity_bytes(self, trace: Trace, entries: int) -> int:
         """Return the memory that pycluster needs for ``entries`` keys of ``trace``."""
-        with running_server(server_kind("pycluster"), core=None, options=SERVER_OPTIONS) as server:
+        with running_server(server_kind("pycluster"), core=None) as server:
             return measure_capacity(connect(server.port), server.port, trace, entries)
 
 

@@ -79,7 +79,7 @@ def _running_cluster(directory: Path) -> Iterator[int]:
 @contextlib.contextmanager
 def _running_valkey(kind: ServerKind, certificates: Path) -> Iterator[tuple[int, int]]:
     """Yield the primary's plaintext port and its TLS port, which uses the cluster's certificate."""
-    options = ("--bind", "127.0.0.1", *NO_SYNC_DELAY_OPTIONS)
+    options = NO_SYNC_DELAY_OPTIONS
     with running_server(kind, core=None, options=options) as replica:
         tls = TlsPort(
             port=find_free_port_range(1), certificate=certificates / "host.crt", key=certificates / "host.key"
