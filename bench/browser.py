@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pycluster.bench.errors import BenchError, require_program
+from pycluster.bench.errors import BenchError
 from pycluster.bench.servers import STOP_TIMEOUT_S, stop
 
 CHROMIUM_FLAGS = (
@@ -30,9 +30,6 @@ TIMEOUT_S = 60.0
 # Chromium reads commands from fd 3 and replies on fd 4. `Popen` cannot assign fd numbers, so a shell assigns
 # them.
 _PIPE_WRAPPER_COMMAND = ("sh", "-c", 'exec "$@" 3<&0 4>&0 </dev/null', "sh")
-_FIRST_PAINT_SCRIPT = """new Promise(resolve => new PerformanceObserver(list => {
-    for (const entry of list.getEntriesByName("first-contentful-paint")) resolve(entry.startTime);
-}).observe({type: "paint", buffered: true}))"""
 
 
 class Browser:
@@ -47,18 +44,6 @@ class Browser:
         self._log = log
         self._received = b""
         self._request_id = 0
-
-    def first_paint_ms(self, url: str) -> float:
-        """Open ``url`` in a new tab and return the time to first contentful paint, as measured by the
-        page.
-        """
-        tab = self.call("Target.createTarget", url="about:blank")["targetId"]
-        session = self.call("Target.attachToTarget", targetId=tab, flatten=True)["sessionId"]
-        if error := self.call("Page.navigate", session, url=url).get("errorText"):
-            raise BenchError(f"chromium cannot open {url}: {error}")
-        painted = self.call("Runtime.evaluate", session, expression=_FIRST_PAINT_SCRIPT, awaitPromise=True)
-        self.call("Target.closeTarget", targetId=tab)
-        return float(painted["result"]["value"])
 
     def call(self, method: str, session: str | None = None, **parameters: object) -> dict[str, Any]:
         """Send a command to the browser, or to the tab of ``session``, and return its result. Skips
@@ -86,11 +71,6 @@ class Browser:
             self._received += data
         message, _, self._received = self._received.partition(b"\0")
         return dict(json.loads(message))
-
-
-def find_chromium() -> str:
-    """Return the path of Chromium, or raise `BenchError` if it is not installed."""
-    return require_program("chromium", "chromium")
 
 
 @contextlib.contextmanager

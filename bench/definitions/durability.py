@@ -2,11 +2,8 @@
 
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.durability import (
-    Backup,
-    FullSync,
     ReplicaCost,
     SaveAndLoad,
-    SaveUnderWrites,
     SyncReplication,
 )
 from pycluster.bench.definitions.kinds.loads import KEY_RANGE, ClosedLoop
@@ -47,29 +44,6 @@ DURABILITY_BENCHMARKS: tuple[Benchmark, ...] = (
             absolute("longest stall", "ms", 5.0, 2.0),
             Metric(name="file size", unit="MB"),
         ),
-    ),
-    SaveUnderWrites(
-        name="save-writes",
-        title="BGSAVE of 2 GB while every key is overwritten at random",
-        figures=(
-            Metric(name="extra memory", unit="MB", floor=0.5, target=0.2),
-            Metric(name="save time", unit="s"),
-        ),
-    ),
-    Backup(
-        name="backup",
-        title="pycluster backup of 2 GB, compared with the peer's BGSAVE",
-        figures=(
-            Metric(name="speed", unit="MB/s", better="higher", floor=1.0, target=1.5),
-            absolute("longest GET", "ms", 5.0, 2.0),
-            Metric(name="size", unit="MB"),
-        ),
-        fresh_rounds_max=1,
-    ),
-    FullSync(
-        name="full-sync",
-        title="full sync of a new replica, 2 GB",
-        figures=(Metric(name="wall time", unit="s", floor=1.0, target=0.7),),
     ),
     _set_benchmark("set-replica-p16", "one replica", 1.2, pipeline=16, replicas=1),
     ReplicaCost(

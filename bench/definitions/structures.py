@@ -3,7 +3,7 @@
 import attrs
 
 from pycluster.bench.definitions.kinds.base import Benchmark
-from pycluster.bench.definitions.kinds.delays import CollectionStall, LargeGet
+from pycluster.bench.definitions.kinds.delays import CollectionStall
 from pycluster.bench.definitions.kinds.loads import KEY_RANGE, ClosedLoop, Command, RequestLoad
 from pycluster.bench.definitions.kinds.memory import CollectionMemory, Structure
 from pycluster.bench.definitions.kinds.metrics import Metric, absolute, cpu_per_op, throughput
@@ -136,10 +136,5 @@ COLLECTION_BENCHMARKS: tuple[Benchmark, ...] = (
         figures=(Metric(name="longest wait", unit="ms"),),
         structure="hash",
         is_control=True,
-    ),
-    LargeGet(
-        name="stall-large-get",
-        title="maximum latency of another client during a GET of 500 MB",
-        figures=(absolute("longest wait", "ms", 3.0, 1.0), Metric(name="read", unit="MB/s", better="higher")),
     ),
 )

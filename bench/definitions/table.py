@@ -18,21 +18,15 @@ from pycluster.bench.definitions.kinds.cluster import (
     ClusterStart,
     CrossNodePublish,
     Failover,
-    LargeValue,
-    PlainFailover,
     PlainPort,
     PlainRelay,
-    RollingRestart,
     SlotMigration,
 )
-from pycluster.bench.definitions.kinds.delays import ExpiryLag, ExpiryStorm, ServerStart
+from pycluster.bench.definitions.kinds.delays import ExpiryStorm, ServerStart
 from pycluster.bench.definitions.kinds.loads import KEY_RANGE, ClosedLoop, FullCache, OpenLoop, TokenCost
 from pycluster.bench.definitions.kinds.memory import (
-    EvictionAdvice,
     IdleNode,
-    MemoryChurn,
     MemoryPerKey,
-    WriteStorm,
 )
 from pycluster.bench.definitions.kinds.metrics import (
     FLOOR_SERVER,
@@ -43,7 +37,6 @@ from pycluster.bench.definitions.kinds.metrics import (
     throughput,
 )
 from pycluster.bench.definitions.memcached import MEMCACHED_BENCHMARKS
-from pycluster.bench.definitions.monitoring import MONITORING_BENCHMARKS
 from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
 from pycluster.bench.definitions.proxy import PROXY_BENCHMARKS
 from pycluster.bench.definitions.scripts import SCRIPT_BENCHMARKS
@@ -235,11 +228,6 @@ BENCHMARKS: tuple[Benchmark, ...] = (
     _memory_benchmark(
         "32-100-expiry", "32 B + 100 B with expiry", 1_000_000, (32, 100), (64, 36), expire_s=86_400
     ),
-    ExpiryLag(
-        name="expiry-lag",
-        title="delay of expiry notifications, 1,000,000 keys expiring within 100 s",
-        figures=(Metric(name="p50", unit="ms"), absolute("p99", "ms", 100, 10)),
-    ),
     ExpiryStorm(
         name="expiry-storm",
         title="1,000,000 keys that expire in the same second",
@@ -317,23 +305,8 @@ BENCHMARKS: tuple[Benchmark, ...] = (
         "stop", "primary paused with SIGSTOP, node timeout 1 s", "stop", 10, worst=(2_000, 1_100)
     ),
     _failover_benchmark("handover", "CLUSTER FAILOVER", "handover", 20, worst=(30, 15)),
-    MemoryChurn(
-        name="memory-churn",
-        title="RSS relative to used memory after replacing half of the keys with other sizes 24 times",
-        figures=(absolute("RSS / used memory", "x", 1.4, 1.15), Metric(name="used", unit="MB")),
-        extra=True,
-    ),
     *(_full_cache_benchmark(policy) for policy in ("lru", "lfu", "s3fifo", "wtinylfu")),
     *(_eviction_benchmark(policy) for policy in ("lru", "s3fifo", "wtinylfu")),
-    EvictionAdvice(
-        name="advice",
-        title="hit rate that a full cache predicts for another policy, compared with the actual hit rate",
-        figures=(
-            *(absolute(f"prediction error, {trace}", "points", 3, 1) for trace in ("Zipf", "scans")),
-            absolute("cpu", "%", 2, 0.5),
-        ),
-        extra=True,
-    ),
     TokenCost(
         name="once",
         title="idempotency tokens: CPU relative to the same commands without, and memory",
@@ -348,12 +321,6 @@ BENCHMARKS: tuple[Benchmark, ...] = (
         ),
         extra=True,
     ),
-    WriteStorm(
-        name="write-storm",
-        title="100 clients write 1 MiB values to a full cache of 256 MiB",
-        figures=(absolute("above maxmemory", "%", 5, 1), absolute("refused", "writes", 0, 0)),
-        extra=True,
-    ),
     SlotMigration(
         name="slot-move",
         title="5,000 slots with 10 MB migrated to another primary, under load",
@@ -361,22 +328,6 @@ BENCHMARKS: tuple[Benchmark, ...] = (
             attrs.evolve(absolute("longest pause", "ms", 50, 10), is_maximum=True),
             absolute("median pause", "ms", 50, 10),
         ),
-        extra=True,
-    ),
-    *(
-        LargeValue(
-            name=f"large-value-{megabytes}mb",
-            title=f"time to replicate a value of {megabytes} MB",
-            figures=(absolute("replication time", "s", floor, target),),
-            extra=True,
-            size_bytes=megabytes * 1_000_000,
-        )
-        for megabytes, floor, target in ((300, 10, 3), (500, 15, 5))
-    ),
-    RollingRestart(
-        name="restart-rolling",
-        title="restart --rolling of six nodes with 1 GB",
-        figures=(absolute("time", "s", 60, 15),),
         extra=True,
     ),
     _plain_port_benchmark("get"),
@@ -396,18 +347,6 @@ BENCHMARKS: tuple[Benchmark, ...] = (
         ),
         extra=True,
     ),
-    PlainFailover(
-        name="plain-kill",
-        title="redis-py clients on a plain port, primary killed",
-        figures=(
-            absolute("longest wait", "ms", 1_000, 150),
-            Metric(name="median wait", unit="ms"),
-            absolute("refused", "connections", 0, 0),
-            Metric(name="dropped after a command", unit="connections"),
-            Metric(name="new connections", unit="connections", better="higher"),
-        ),
-        extra=True,
-    ),
     *(_tls_benchmark(verb, _SMALL, pipeline) for pipeline in (16, 1) for verb in ("get", "set")),
     *(_tls_benchmark(verb, _LARGE, 16) for verb in ("get", "set")),
     *COLLECTION_BENCHMARKS,
@@ -415,7 +354,6 @@ BENCHMARKS: tuple[Benchmark, ...] = (
     *FILTER_BENCHMARKS,
     *SCRIPT_BENCHMARKS,
     *DURABILITY_BENCHMARKS,
-    *MONITORING_BENCHMARKS,
     *MEMCACHED_BENCHMARKS,
     *PROXY_BENCHMARKS,
     *DJANGO_BENCHMARKS,

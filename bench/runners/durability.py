@@ -1,37 +1,18 @@
 """Runners for snapshots, loading, replication and the append-only file."""
 
 import contextlib
-import threading
-import time
 from collections.abc import Iterator
 from functools import partial
 
-import psutil
-
-from pycluster.bench import _loadgen, processes
-from pycluster.bench.definitions.kinds.durability import (
-    FullSync,
-    SaveAndLoad,
-    SaveUnderWrites,
-    SyncReplication,
-)
+from pycluster.bench.definitions.kinds.durability import SaveAndLoad, SyncReplication
 from pycluster.bench.errors import BenchError
-from pycluster.bench.fill import fill, fill_dataset
+from pycluster.bench.fill import fill_dataset
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
-from pycluster.bench.runners.setup import Measurements, Setup, background_load
-from pycluster.bench.servers import (
-    POLL_INTERVAL_S,
-    Server,
-    info,
-    running_server,
-    send_inline,
-    temporary_directory,
-    wait_for,
-)
+from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.servers import Server, info, running_server, temporary_directory, wait_for
 from pycluster.bench.wire import execute
 from pycluster.runtime import clock
-from pycluster.runtime.threads import in_background
 
 MEGABYTE = 1_000_000
 # Start a full sync immediately instead of waiting for more replicas to connect.
@@ -48,7 +29,7 @@ def measure_save_and_load(benchmark: SaveAndLoad, setup: Setup) -> Measurements:
     with temporary_directory() as directory:
         with setup.server(directory=directory) as server:
             payload_bytes = fill_dataset(server.port, benchmark.dataset, quick=setup.quick)
-            save_s, stall_ms = time_bgsave_with_probe(server)
+            save_s, stall_ms = _time_bgsave_with_probe(server)
         file_bytes = (directory / "dump.rdb").stat().st_size
         start_ms = clock.monotonic_ms()
         with running_server(setup.kind, core=setup.cores.server, directory=directory) as server:
@@ -63,50 +44,6 @@ def measure_save_and_load(benchmark: SaveAndLoad, setup: Setup) -> Measurements:
         "longest stall": stall_ms,
         "file size": file_bytes / MEGABYTE,
     }
-
-
-def measure_save_under_writes(benchmark: SaveUnderWrites, setup: Setup) -> Measurements:
-    """Sample the memory of the server and its children during a BGSAVE while its keys are overwritten.
-
-    Raises:
-        BenchError: A server or the load failed.
-    """
-    keys = benchmark.keys_quick if setup.quick else benchmark.keys
-    with setup.server() as server:
-        fill(server.port, keys=keys, key_size=16, value_size=benchmark.value_size)
-        with background_load(lambda: _overwrite(server.port, keys, benchmark.value_size)):
-            # Let the load allocate its buffers and larger blocks first, so that they are part of the
-            # baseline.
-            time.sleep(1.0)
-            before_bytes = _process_tree_pss_bytes(server.pid)
-            samples = [0]
-
-            def sample(stop_event: threading.Event) -> None:
-                while not stop_event.wait(POLL_INTERVAL_S):
-                    samples.append(_process_tree_pss_bytes(server.pid))
-
-            with in_background(sample):
-                save_s = time_bgsave(server)
-        return {"extra memory": (max(samples) - before_bytes) / MEGABYTE, "save time": save_s}
-
-
-def measure_full_sync(benchmark: FullSync, setup: Setup) -> Measurements:
-    """Measure the time from REPLICAOF until the replication link is up.
-
-    Raises:
-        BenchError: A server failed, or the link did not come up within ``WAIT_TIMEOUT_S``.
-    """
-    with (
-        setup.server(*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER) as primary,
-        setup.replica() as replica,
-    ):
-        fill_dataset(primary.port, benchmark.dataset, quick=setup.quick)
-        start_ms = clock.monotonic_ms()
-        start_replication(replica.port, primary.port)
-        wall_s = (clock.monotonic_ms() - start_ms) / 1_000
-        if send_inline(replica.port, b"DBSIZE") != send_inline(primary.port, b"DBSIZE"):
-            raise BenchError(f"the {setup.kind.name} replica and its primary have different key counts")
-        return {"wall time": wall_s}
 
 
 @contextlib.contextmanager
@@ -140,7 +77,7 @@ def start_replication(port: int, primary_port: int) -> None:
     )
 
 
-def time_bgsave(server: Server) -> float:
+def _time_bgsave(server: Server) -> float:
     """Run BGSAVE and return its duration in seconds."""
     start_ms = clock.monotonic_ms()
     execute(server.port, ("BGSAVE",))
@@ -152,34 +89,8 @@ def time_bgsave(server: Server) -> float:
     return (clock.monotonic_ms() - start_ms) / 1_000
 
 
-def time_bgsave_with_probe(server: Server) -> tuple[float, float]:
+def _time_bgsave_with_probe(server: Server) -> tuple[float, float]:
     """Run BGSAVE. Return its duration in seconds and another client's maximum latency in ms."""
     elapsed_s: list[float] = []
-    wait_ms = longest_wait_ms(server.port, lambda: elapsed_s.append(time_bgsave(server)))
+    wait_ms = longest_wait_ms(server.port, lambda: elapsed_s.append(_time_bgsave(server)))
     return elapsed_s[0], wait_ms
-
-
-def _overwrite(port: int, keys: int, value_size: int) -> None:
-    """Overwrite random keys for half a second."""
-    _loadgen.run(
-        "127.0.0.1",
-        port,
-        keys=keys,
-        key_size=16,
-        value_size=value_size,
-        reads=0,
-        writes=1,
-        connections=20,
-        pipeline=16,
-        duration_s=0.5,
-        cluster=False,
-    )
-
-
-def _process_tree_pss_bytes(pid: int) -> int:
-    """Return the total PSS of a process and its children, so that copy-on-write pages count once."""
-    total = 0
-    for process in [pid, *(child.pid for child in psutil.Process(pid).children(recursive=True))]:
-        with contextlib.suppress(ProcessLookupError):
-            total += processes.memory_use(process).pss_bytes
-    return total

@@ -6,21 +6,14 @@ from functools import partial
 
 import attrs
 
-from pycluster.bench import processes
 from pycluster.bench.definitions.kinds.loads import KEY_RANGE, MemcachedLoad
-from pycluster.bench.definitions.kinds.memory import MemcachedHits, MemcachedItems
-from pycluster.bench.hitrate.traces import mixed_bytes, scanned_zipf
-from pycluster.bench.memcached_wire import MemcachedConnection
 from pycluster.bench.runners.laps import Lap, connect_load
-from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.runners.setup import Setup
 from pycluster.bench.servers import Server, running_process, send_inline
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 MEMORY_MB = 1_024
 """Enough to hold all values of a load without eviction."""
-OVERFILL_FACTOR = 3
-KEYS_PER_BATCH = 50
-VALUE = b"v" * 1_000
 
 
 @contextlib.contextmanager
@@ -38,35 +31,6 @@ def memcached_laps(benchmark: MemcachedLoad, setup: Setup) -> Iterator[Lap]:
             protocol="memcached-meta" if is_meta else "memcached",
         )
         yield lambda _turn: run()
-
-
-def measure_retained_items(benchmark: MemcachedItems, setup: Setup) -> Measurements:
-    """Store more data than the cache can hold, and count the items that remain."""
-    memory_mb = benchmark.memory_mb_quick if setup.quick else benchmark.memory_mb
-    with running_memcached(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
-        key, stored_bytes = 0, 0
-        while stored_bytes < OVERFILL_FACTOR * memory_mb << 20:
-            sizes = {f"{each:030}".encode(): mixed_bytes(each) for each in range(key, key + KEYS_PER_BATCH)}
-            connection.store((name, b"v" * size) for name, size in sizes.items())
-            key, stored_bytes = key + KEYS_PER_BATCH, stored_bytes + sum(sizes.values())
-        items = int(connection.stats()["curr_items"])
-        return {"items": items, "resident": processes.memory_use(server.pid).rss_bytes / 1e6}
-
-
-def measure_memcached_hit_rate(benchmark: MemcachedHits, setup: Setup) -> Measurements:
-    """Measure the hit rate of a cache-aside workload: get keys and store the ones that miss."""
-    memory_mb = benchmark.memory_mb_quick if setup.quick else benchmark.memory_mb
-    # About four times as many keys as the cache can hold.
-    keys = scanned_zipf(1.0, keys=memory_mb * 3_500, requests=memory_mb * 35_000)
-    hits = 0
-    with running_memcached(setup, memory_mb) as server, MemcachedConnection(server.port) as connection:
-        for start in range(0, len(keys), KEYS_PER_BATCH):
-            requested = [b"key:%026d" % key for key in keys[start : start + KEYS_PER_BATCH]]
-            found = connection.fetch(requested)
-            hits += sum(name in found for name in requested)
-            connection.store((name, VALUE) for name in dict.fromkeys(requested) if name not in found)
-        resident = processes.memory_use(server.pid).rss_bytes / 1e6
-    return {"hit rate": 100 * hits / len(keys), "resident": resident}
 
 
 @contextlib.contextmanager

@@ -12,7 +12,6 @@ from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
 from pycluster.bench.definitions.kinds.django import ApplicationLoad
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, MemcachedLoad, SteadyLoad
-from pycluster.bench.definitions.kinds.memory import MemcachedHits, MemcachedItems
 from pycluster.bench.definitions.kinds.ports import PortsLoad
 from pycluster.bench.errors import BenchError
 from pycluster.bench.results import RowResult, build_row_result
@@ -100,7 +99,7 @@ def can_run(kind: ServerKind, benchmark: Benchmark) -> bool:
         return True
     if kind == FLOOR:
         return isinstance(benchmark, ClosedLoop) and benchmark.has_floor
-    if isinstance(benchmark, MemcachedLoad | MemcachedItems | MemcachedHits):
+    if isinstance(benchmark, MemcachedLoad):
         return kind.name == "memcached"
     if kind.name == "memcached" or isinstance(benchmark, PyclusterBenchmark):
         return False

@@ -1,4 +1,4 @@
-"""Benchmark types for the operation of a cluster: startup, failover, migration and monitoring."""
+"""Benchmark types for the operation of a cluster: startup, failover, migration and plain ports."""
 
 from typing import Literal
 
@@ -71,63 +71,7 @@ class PlainPort(PyclusterBenchmark):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedFailover(PyclusterBenchmark):
-    """Downtime for pymemcache clients on a cluster's memcached port when the primary is killed."""
-
-    times: int = 50
-    times_quick: int = 3
-
-
-@attrs.frozen(kw_only=True)
 class PlainRelay(PyclusterBenchmark):
     """GETs on a plain port, through another host's relay compared with a direct connection."""
 
     laps: int = 2
-
-
-@attrs.frozen(kw_only=True)
-class PlainFailover(PyclusterBenchmark):
-    """Downtime for redis-py clients on a plain port when its primary is killed."""
-
-    times: int = 50
-    times_quick: int = 3
-
-
-@attrs.frozen(kw_only=True)
-class LargeValue(Benchmark):
-    """Time to replicate one large SET in a cluster of three primaries with one replica each."""
-
-    size_bytes: int
-    size_bytes_quick: int = 10_000_000
-
-
-@attrs.frozen(kw_only=True)
-class RollingRestart(PyclusterBenchmark):
-    """``pycluster restart --rolling`` of ``nodes`` nodes, half of them replicas, holding ``fill_bytes``."""
-
-    nodes: int = 6
-    fill_bytes: int = 1_000_000_000
-    fill_bytes_quick: int = 10_000_000
-
-
-@attrs.frozen(kw_only=True)
-class MetricsCost(PyclusterBenchmark):
-    """CPU cost of a scrape every second plus an open console, after the load of ``get-100-p16``.
-
-    The console requests its lists every six seconds, which is once per ``watched_s``.
-    """
-
-    requests: int = 500_000
-    requests_quick: int = 50_000
-    watched_s: int = 6
-    watched_quick_s: int = 2
-    rest_s: float = 1.5
-
-
-@attrs.frozen(kw_only=True)
-class ConsolePage(PyclusterBenchmark):
-    """Load a cluster's console in ``loads`` new tabs of headless Chromium."""
-
-    nodes: int = 6
-    loads: int = 5
-    loads_quick: int = 1

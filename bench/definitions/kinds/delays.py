@@ -29,19 +29,6 @@ class CollectionStall(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class ExpiryLag(Benchmark):
-    """Delay of expiry notifications for keys with TTLs spread over ``spread_s``, during the first
-    ``heard_s``.
-    """
-
-    keys: int = 1_000_000
-    keys_quick: int = 100_000
-    spread_s: float = 100.0
-    heard_s: float = 15.0
-    heard_quick_s: float = 3.0
-
-
-@attrs.frozen(kw_only=True)
 class ExpiryStorm(Benchmark):
     """Many keys expire in the same second while another client sends GETs continuously."""
 
@@ -55,11 +42,3 @@ class FilterStall(PyclusterBenchmark):
 
     megabytes: int = 500
     megabytes_quick: int = 50
-
-
-@attrs.frozen(kw_only=True)
-class LargeGet(Benchmark):
-    """Maximum latency of a second client while one client GETs a large value and reads it at full speed."""
-
-    size_bytes: int = 500_000_000
-    size_bytes_quick: int = 50_000_000

@@ -28,31 +28,8 @@ class SaveAndLoad(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class SaveUnderWrites(Benchmark):
-    """Peak extra memory during a BGSAVE while redis-benchmark overwrites random keys."""
-
-    keys: int = 2_000_000
-    keys_quick: int = 100_000
-    value_size: int = 1_024
-
-
-@attrs.frozen(kw_only=True)
-class FullSync(Benchmark):
-    """Time until the link of a new replica is up. The replica runs the same software, on the load core."""
-
-    dataset: Dataset = Dataset()
-
-
-@attrs.frozen(kw_only=True)
 class SyncReplication(PyclusterBenchmark):
     """SET throughput with 50 clients and one replica: synchronous relative to asynchronous replication."""
-
-
-@attrs.frozen(kw_only=True)
-class Backup(Benchmark):
-    """``pycluster backup`` of a filled server while one client sends GETs. The peer runs BGSAVE instead."""
-
-    dataset: Dataset = Dataset()
 
 
 @attrs.frozen(kw_only=True)

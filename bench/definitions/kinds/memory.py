@@ -1,4 +1,4 @@
-"""Benchmark types that measure the memory usage and the eviction of a standalone server."""
+"""Benchmark types that measure the memory usage of a standalone server."""
 
 from typing import Literal, TypeAlias
 
@@ -45,59 +45,5 @@ class CollectionMemory(Benchmark):
 
 
 @attrs.frozen(kw_only=True)
-class MemcachedItems(Benchmark):
-    """Number of items retained after memcached clients store three times the cache's capacity.
-
-    Keys have 30 bytes. Value sizes are log-uniform between 50 B and 4 KiB.
-    """
-
-    memory_mb: int = 256
-    memory_mb_quick: int = 128
-
-
-@attrs.frozen(kw_only=True)
-class MemcachedHits(Benchmark):
-    """Hit rate of memcached clients on Zipf 1.0 with scans. Each miss stores a 1000 B value."""
-
-    memory_mb: int = 32
-    memory_mb_quick: int = 8
-
-
-@attrs.frozen(kw_only=True)
-class MemoryChurn(Benchmark):
-    """Fragmentation (RSS divided by used memory) after value sizes change while the total size stays
-    constant.
-    """
-
-    bytes: int = 100_000_000
-    bytes_quick: int = 20_000_000
-    rounds: int = 24
-
-
-@attrs.frozen(kw_only=True)
 class FilterAccuracy(PyclusterBenchmark):
     """Memory and false-positive rate of a Bloom filter at its capacity."""
-
-
-@attrs.frozen(kw_only=True)
-class EvictionAdvice(PyclusterBenchmark):
-    """Error of the hit rate that `INFO advice` predicts for another policy. Measured over the second half of
-    a trace.
-    """
-
-    keys: int = 640_000
-    value_size: int = 4_000
-    requests: int = 3_000_000
-    requests_quick: int = 800_000
-    maxmemory_bytes: int = 256 << 20
-
-
-@attrs.frozen(kw_only=True)
-class WriteStorm(Benchmark):
-    """Many clients each write several large values to a cache that is full of small values."""
-
-    maxmemory_bytes: int = 256 << 20
-    clients: int = 100
-    size_bytes: int = 1 << 20
-    values: int = 10
-    values_quick: int = 2

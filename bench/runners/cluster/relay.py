@@ -28,7 +28,7 @@ def plain_relay_laps(benchmark: PlainRelay, setup: Setup) -> Iterator[Lap]:
     Everything runs on this machine, so there is no network latency and the relay's relative cost is higher.
     """
     with (
-        plain_port_cluster(setup.kind, replicas=0) as (direct, directory),
+        plain_port_cluster(setup.kind) as (direct, directory),
         _running_relay(setup.kind, direct, directory) as (relayed, relay_pid),
     ):
         fill(direct, keys=1, value_size=100)

@@ -2,14 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.bench.browser import find_chromium, launch_browser
+from pycluster.bench.browser import launch_browser
 from pycluster.bench.errors import BenchError
-
-
-def test_missing_chromium_error_has_install_hint(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(BenchError, match="apt-get install chromium"):
-        find_chromium()
 
 
 def test_browser_exit_raises_with_its_stderr(tmp_path: Path) -> None:
@@ -17,4 +11,4 @@ def test_browser_exit_raises_with_its_stderr(tmp_path: Path) -> None:
     program.write_text("#!/bin/sh\necho a library is missing >&2\n")
     program.chmod(0o755)
     with launch_browser(str(program)) as browser, pytest.raises(BenchError, match="a library is missing"):
-        browser.first_paint_ms("about:blank")
+        browser.call("Browser.getVersion")
