@@ -4,6 +4,7 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -123,3 +124,21 @@ def test_upgrade_does_not_repeat_the_restore_of_an_earlier_chart(backups: Path) 
         assert restore(backups, *options) == (0, [])
     assert restore(backups) == (0, [])
     assert restore(backups, "--set", "backup.restoreAttempt=1") == (0, ["server", "cluster"])
+
+
+@pytest.mark.parametrize(("version", "mask"), [("0.7.0", ""), ("0.8.0", "SIGTERM")])
+def test_sigterm_stays_blocked_only_for_releases_that_unblock_it(
+    tmp_path: Path, version: str, mask: str
+) -> None:
+    (package := tmp_path / f"pycluster-{version}.dist-info").mkdir()
+    (package / "METADATA").write_text(f"Name: pycluster\nVersion: {version}\n")
+    code = "import signal; print(*(each.name for each in signal.pthread_sigmask(signal.SIG_BLOCK, [])))"
+    (program := tmp_path / "pycluster").write_text(f"#!/usr/bin/env python3\n{code}\n")
+    program.chmod(0o755)
+    follower = "follower.enabled=true,follower.existingSecret=shop,follower.tables={orders}"
+    objects = render(*VALUES, "--set", follower)
+    hook, path = job(objects, "scale-down"), f"{tmp_path}:{Path(sys.executable).parent}:{os.defpath}"
+    variables = {**environment(hook), "SCALED_REPLICAS": "4", "PATH": path, "PYTHONPATH": str(tmp_path)}
+    for found in (hook, objects["Deployment", "pycluster-follower"]):
+        command = found["spec"]["template"]["spec"]["containers"][0]["command"]
+        assert subprocess.check_output(command, env=variables, cwd=tmp_path, text=True).strip() == mask

@@ -170,3 +170,12 @@ Secret instead of the ConfigMap. The patterns are broad on purpose: a harmless f
 {{- end -}}
 {{- with $secret }}{{ toYaml . }}{{ end -}}
 {{- end -}}
+
+{{/* The start of a container's command. The kernel would discard an unblocked SIGTERM until PID 1 has a handler. */}}
+{{- define "pycluster.entryPoint" -}}
+- env
+- --block-signal=TERM
+- python3
+- -c
+- | {{- .Files.Get "files/entry_point.py" | trim | nindent 2 }}
+{{- end }}

@@ -50,7 +50,10 @@ spec:
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
-          command: [pycluster, follow]
+          command:
+            {{- include "pycluster.entryPoint" . | nindent 12 }}
+            - pycluster
+            - follow
           args:
             - {{ printf "--url=%s" (include "pycluster.url" (list . (ternary .Values.cluster.port .Values.service.port $isSharded))) | quote }}
             {{- with $follower.name }}

@@ -43,6 +43,7 @@ spec:
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
       command:
+        {{- include "pycluster.entryPoint" . | nindent 8 }}
         - python3
         - -c
         - | {{- .Files.Get "files/scale_down.py" | nindent 10 }}
