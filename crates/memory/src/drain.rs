@@ -115,6 +115,8 @@ fn is_draining(slab: &Slab) -> bool {
 impl<S: SlabKind> Slabs<S> {
     /// Starts a drain round.
     pub(crate) fn begin_drain(&mut self, selection: DrainSelection) {
+        #[cfg(feature = "asan")]
+        self.flush_quarantine();
         let numbers = || self.regions.iter().map(|region| region.address() / REGION_BYTES);
         let first_region = numbers().min().unwrap_or_default();
         let span = numbers().max().map_or(0, |last| last + 1 - first_region).min(REGIONS_MAX);
@@ -254,8 +256,8 @@ impl<S: SlabKind> Slabs<S> {
         if is_draining(slab) {
             self.link_partial(slab);
         }
-        let used_bytes =
-            usize::from(slab.high_water) * usize::from(S::class(usize::from(slab.class)).block_bytes);
+        let stride_bytes = usize::from(S::class(usize::from(slab.class)).block_bytes) + S::REDZONE_BYTES;
+        let used_bytes = usize::from(slab.high_water) * stride_bytes;
         let resident_bytes = slab.resident_bytes();
         if slab.live > 0 && resident_bytes >= used_bytes + RELEASED_TAIL_BYTES_MIN {
             // SAFETY: the index names the slab's region, and no block after the high-water mark was ever allocated.

@@ -2,12 +2,17 @@
 
 mod accounting;
 mod allocator;
+mod corruption;
 mod drain;
 mod heap;
 mod holder;
 mod mapping;
 mod paged_bytes;
+#[cfg(test)]
+mod planted_faults;
 mod poison;
+#[cfg(feature = "asan")]
+mod quarantine;
 mod region;
 mod residency;
 mod size_classes;

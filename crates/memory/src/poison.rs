@@ -1,8 +1,8 @@
-//! Tells AddressSanitizer which slab blocks are free.
+//! Makes the blocks of the heap and the slabs visible to AddressSanitizer.
 //!
-//! Slabs are carved out of anonymous mappings, which the sanitizer considers accessible throughout. With
-//! free blocks poisoned, it also reports a use after free, and an overflow into a free block. It cannot
-//! detect an overflow into a live neighbour, because blocks have no padding between them.
+//! Both allocators divide anonymous mappings, which the sanitizer considers accessible throughout. They therefore
+//! poison everything except live blocks. At least 8 poisoned bytes separate two blocks: the header in the heap, and
+//! a redzone in a slab. A slab block is accessible up to its usable size, because callers grow into that space.
 //!
 //! Without the `asan` feature, which only `scripts/tools/sanitize` enables, these functions compile to nothing.
 
@@ -27,6 +27,15 @@ pub(super) fn unpoison(_start: *const u8, _bytes: usize) {
     __asan_unpoison_memory_region(_start, _bytes);
 }
 
+/// Runs the allocator's own `access` to a poisoned range, which must consist of aligned words.
+#[inline(always)]
+pub(super) fn with_unpoisoned<T>(start: *const u8, bytes: usize, access: impl FnOnce() -> T) -> T {
+    unpoison(start, bytes);
+    let result = access();
+    poison(start, bytes);
+    result
+}
+
 #[cfg(all(test, feature = "asan"))]
 mod tests {
     use crate::SlabAllocator;
@@ -44,7 +53,7 @@ mod tests {
             let (start, end) =
                 (block.as_ptr(), block.as_ptr().wrapping_add(SlabAllocator::usable_bytes(size)));
             assert!(!is_poisoned(start) && !is_poisoned(end.wrapping_sub(1)));
-            assert!(is_poisoned(end), "the next block was never allocated");
+            assert!(is_poisoned(end), "a redzone follows the block");
             // SAFETY: this allocator just returned `block` for `size`, and the block is not accessed again.
             unsafe { allocator.free(block, size) };
             assert!(is_poisoned(start) && is_poisoned(end.wrapping_sub(1)));

@@ -31,6 +31,8 @@ pub(crate) trait SlabKind {
     const SLAB_BYTES: usize;
     /// Block sizes, and block offsets within a slab, are multiples of this.
     const GRANULARITY_BYTES: usize;
+    /// The poisoned gap after each block, in which AddressSanitizer detects an overrun.
+    const REDZONE_BYTES: usize = if cfg!(feature = "asan") { Self::GRANULARITY_BYTES } else { 0 };
     /// An array with one slab list per class.
     type Lists: IndexMut<usize, Output = *mut Slab>;
     const EMPTY_LISTS: Self::Lists;
@@ -118,7 +120,8 @@ const fn build_classes<S: SlabKind, const COUNT: usize>(above: usize) -> [SizeCl
     let mut size = above + S::GRANULARITY_BYTES;
     while class < COUNT {
         let bytes = class_bytes::<S>(size);
-        classes[class] = SizeClass { block_bytes: bytes as u16, blocks: (S::SLAB_BYTES / bytes) as u16 };
+        let blocks = S::SLAB_BYTES / (bytes + S::REDZONE_BYTES);
+        classes[class] = SizeClass { block_bytes: bytes as u16, blocks: blocks as u16 };
         size = bytes + S::GRANULARITY_BYTES;
         class += 1;
     }
@@ -162,6 +165,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(not(feature = "asan"))]
     fn every_class_wastes_less_than_a_thirtieth_of_its_slab() {
         let small = SMALL_CLASSES.iter().map(|class| (class, SmallSlabs::SLAB_BYTES));
         for (class, slab_bytes) in

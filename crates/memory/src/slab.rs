@@ -3,9 +3,12 @@
 use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::{self, NonNull};
 
+use super::corruption::abort_on_invalid_link;
 use super::drain::Drain;
 use super::heap;
 use super::poison::{poison, unpoison};
+#[cfg(feature = "asan")]
+use super::quarantine::Quarantine;
 use super::region::{NO_BLOCK, PAGE_BYTES, PageSize, REGION_BYTES, Region, Slab, slab_of};
 use super::residency::slab_cache_limit_bytes;
 use super::size_classes::{SizeClass, SlabKind};
@@ -24,6 +27,8 @@ pub(crate) struct Slabs<S: SlabKind> {
     /// The resident memory of the slabs that hold at least one block.
     pub(super) resident_bytes: u64,
     pub(super) drain: Drain,
+    #[cfg(feature = "asan")]
+    quarantine: Quarantine<64>,
 }
 
 // SAFETY: every raw pointer refers to a region that this value owns exclusively, so all of the memory moves
@@ -42,18 +47,33 @@ impl<S: SlabKind> Slabs<S> {
             allocated_bytes: 0,
             resident_bytes: 0,
             drain: Drain::IDLE,
+            #[cfg(feature = "asan")]
+            quarantine: Quarantine::EMPTY,
         }
     }
 
     /// Returns the total size of the live blocks.
     #[inline]
     pub(crate) fn allocated_bytes(&self) -> u64 {
+        #[cfg(feature = "asan")]
+        return self.allocated_bytes - self.quarantine.bytes() as u64;
+        #[cfg(not(feature = "asan"))]
         self.allocated_bytes
     }
 
     /// Returns the memory of empty slabs to the OS.
     pub(crate) fn release_unused(&mut self) {
+        #[cfg(feature = "asan")]
+        self.flush_quarantine();
         while self.release_warm_slab() {}
+    }
+
+    #[cfg(feature = "asan")]
+    pub(super) fn flush_quarantine(&mut self) {
+        while let Some((block, size)) = self.quarantine.pop() {
+            // SAFETY: `free` queued the block with its size, and did not recycle it.
+            unsafe { self.recycle(block, size) };
+        }
     }
 
     /// Allocates an uninitialised block of at least `size` bytes, which must be in the range that these slabs
@@ -72,8 +92,9 @@ impl<S: SlabKind> Slabs<S> {
         // `&mut self` makes the access to the descriptor exclusive.
         unsafe {
             let slab = &mut *slab;
+            let used_bytes = usize::from(slab.high_water) * (usize::from(block_bytes) + S::REDZONE_BYTES);
             let offset = if slab.free_head == NO_BLOCK {
-                let offset = usize::from(slab.high_water) * usize::from(block_bytes);
+                let offset = used_bytes;
                 slab.high_water += 1;
                 let end = offset + usize::from(block_bytes);
                 if end > slab.resident_bytes() {
@@ -86,6 +107,11 @@ impl<S: SlabKind> Slabs<S> {
                 let offset = usize::from(slab.free_head) * S::GRANULARITY_BYTES;
                 unpoison(slab.base.add(offset), usize::from(block_bytes));
                 slab.free_head = slab.base.add(offset).cast::<u16>().read();
+                if slab.free_head != NO_BLOCK
+                    && usize::from(slab.free_head) * S::GRANULARITY_BYTES >= used_bytes
+                {
+                    abort_on_invalid_link(slab.base.addr() + offset);
+                }
                 offset
             };
             slab.live += 1;
@@ -111,6 +137,24 @@ impl<S: SlabKind> Slabs<S> {
     /// used afterwards.
     #[inline]
     pub(crate) unsafe fn free(&mut self, block: NonNull<u8>, size: usize) {
+        // SAFETY: the caller gives up a live block, and the quarantine returns each block once, with its size.
+        unsafe {
+            // A draining slab reuses no blocks, and must become empty.
+            #[cfg(feature = "asan")]
+            if !self.is_in_draining_slab(block) {
+                let block_bytes = usize::from(S::class(S::class_of(size)).block_bytes);
+                if let Some((block, size)) = self.quarantine.exchange(block, block_bytes) {
+                    self.recycle(block, size);
+                }
+                return;
+            }
+            self.recycle(block, size);
+        }
+    }
+
+    /// Adds a block to the free list of its slab. The requirements of [`Slabs::free`] apply.
+    #[inline]
+    unsafe fn recycle(&mut self, block: NonNull<u8>, size: usize) {
         // SAFETY: the caller guarantees that `block` is a live block of these slabs, so its descriptor is
         // valid, and `&mut self` makes the access exclusive. The block is aligned and no longer used, so its
         // first two bytes can hold the free-list link.
@@ -123,6 +167,7 @@ impl<S: SlabKind> Slabs<S> {
                 "block was freed with a different size class than it was allocated with"
             );
             let SizeClass { block_bytes, blocks } = S::class(class);
+            unpoison(block.as_ptr(), size_of::<u16>());
             block.cast::<u16>().write(slab.free_head);
             poison(block.as_ptr(), usize::from(block_bytes));
             slab.free_head = ((block.as_ptr() as usize - slab.base as usize) / S::GRANULARITY_BYTES) as u16;

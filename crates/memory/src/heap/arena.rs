@@ -230,7 +230,10 @@ impl Arena {
     unsafe fn unlink_cached(&mut self, block: Block) {
         // SAFETY: the caller passes a block in the list, so it and its neighbours there have valid links.
         unsafe {
-            let (older, newer) = (Block(block.get(Word::Older)), Block(block.get(Word::Newer)));
+            let older = block.follow(Word::Older, Word::Newer);
+            let newer = block.follow(Word::Newer, Word::Older);
+            block.check_link(older != Block::NONE || self.oldest == block);
+            block.check_link(newer != Block::NONE || self.newest == block);
             match older {
                 Block::NONE => self.oldest = newer,
                 _ => older.set(Word::Newer, newer.0),

@@ -7,6 +7,10 @@
 use std::ops::Range;
 use std::ptr;
 
+use super::pages::is_in_segment;
+use crate::corruption::abort_on_invalid_link;
+use crate::poison::with_unpoisoned;
+
 pub(super) const HEADER_BYTES: usize = 8;
 pub(super) const ALIGN_BYTES: usize = 16;
 /// The header, the links of a bin and the last word.
@@ -60,15 +64,57 @@ impl Block {
     }
 
     #[inline]
+    fn address_of(self, word: Word) -> *mut usize {
+        ptr::with_exposed_provenance_mut::<usize>(self.0).wrapping_add(word as usize)
+    }
+
+    #[inline]
     pub(super) unsafe fn get(self, word: Word) -> usize {
+        let address = self.address_of(word);
         // SAFETY: the caller guarantees that the block has this word. Blocks are aligned to 8 bytes.
-        unsafe { ptr::with_exposed_provenance::<usize>(self.0).add(word as usize).read() }
+        with_unpoisoned(address.cast(), HEADER_BYTES, || unsafe { address.read() })
     }
 
     #[inline]
     pub(super) unsafe fn set(self, word: Word, value: usize) {
+        let address = self.address_of(word);
         // SAFETY: as in `get`, and the arena's lock makes the access exclusive.
-        unsafe { ptr::with_exposed_provenance_mut::<usize>(self.0).add(word as usize).write(value) }
+        with_unpoisoned(address.cast(), HEADER_BYTES, || unsafe { address.write(value) });
+    }
+
+    /// Returns a neighbour in a doubly linked list, or [`Block::NONE`]. Aborts unless its `back` link leads here.
+    #[inline]
+    pub(super) unsafe fn follow(self, link: Word, back: Word) -> Self {
+        // SAFETY: the caller guarantees that this block has `link`, and `back` is read only if it is mapped.
+        unsafe {
+            let other = Self(self.get(link));
+            self.check_link(other == Self::NONE || other.is_readable(back) && other.get(back) == self.0);
+            other
+        }
+    }
+
+    /// Pops the top of a stack that is linked by `Next`, and aborts if the link contradicts the stack's `height`.
+    #[inline]
+    pub(super) unsafe fn pop(top: &mut Self, height: &mut u8) -> Self {
+        // SAFETY: the caller passes a stack that is not empty.
+        let next = Self(unsafe { top.get(Word::Next) });
+        *height -= 1;
+        top.check_link(if *height == 0 { next == Self::NONE } else { next.is_readable(Word::Next) });
+        std::mem::replace(top, next)
+    }
+
+    /// Aborts the process unless a link of this block `is_valid`.
+    #[inline]
+    pub(super) fn check_link(self, is_valid: bool) {
+        if !is_valid {
+            abort_on_invalid_link(self.0);
+        }
+    }
+
+    /// Whether this address is aligned like a block, and has `word` in a segment. Any address is allowed.
+    #[inline]
+    fn is_readable(self, word: Word) -> bool {
+        self.0 % ALIGN_BYTES == HEADER_BYTES && is_in_segment(self.address_of(word).cast())
     }
 
     #[inline]
@@ -131,7 +177,7 @@ impl Bins {
                 if block.size() >= size {
                     return Some(block);
                 }
-                block = Block(block.get(Word::Next));
+                block = block.follow(Word::Next, Word::Previous);
             }
         }
         let mut mask = (u64::MAX << (bin % WORD_BITS)) << 1;
@@ -168,7 +214,8 @@ impl Bins {
     pub(super) unsafe fn remove(&mut self, block: Block, size: usize) {
         // SAFETY: `block` is listed, so it and its neighbours in the list have valid links.
         unsafe {
-            let (next, previous) = (Block(block.get(Word::Next)), Block(block.get(Word::Previous)));
+            let next = block.follow(Word::Next, Word::Previous);
+            let previous = block.follow(Word::Previous, Word::Next);
             if next != Block::NONE {
                 next.set(Word::Previous, previous.0);
             }
@@ -176,6 +223,7 @@ impl Bins {
                 return previous.set(Word::Next, next.0);
             }
             let bin = bin_of(size);
+            block.check_link(self.heads[bin] == block);
             self.heads[bin] = next;
             if next == Block::NONE {
                 self.occupied[bin / WORD_BITS] &= !(1 << (bin % WORD_BITS));

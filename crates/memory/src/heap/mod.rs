@@ -20,6 +20,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use self::arena::Arena;
 use self::block::{ALIGN_BYTES, BLOCK_BYTES_MIN, Block, HEADER_BYTES, Word};
 use self::pages::{SEGMENT_BYTES, is_in_segment};
+use crate::poison::{poison, unpoison};
+#[cfg(feature = "asan")]
+use crate::quarantine::Quarantine;
 use crate::residency::{cache_limit_bytes, record_growth, slab_cache_limit_bytes};
 
 /// Larger requests go to the C library, which gives each its own mapping.
@@ -59,9 +62,14 @@ pub(crate) enum Purpose {
 }
 
 /// Makes all further allocations use this heap. Until then they use the C library's, whose per-thread arenas
-/// suit a process with several busy threads, such as the proxy. AddressSanitizer also needs the C library's.
+/// suit a process with several busy threads, such as the proxy.
 pub fn enable_heap() {
-    IS_ENABLED.store(!cfg!(feature = "asan"), Ordering::Relaxed);
+    // Only the sanitizer's own heap detects leaks, and records where a block was allocated and freed.
+    #[cfg(feature = "asan")]
+    if std::env::var_os("PYCLUSTER_SANITIZER_HEAP").is_some() {
+        return;
+    }
+    IS_ENABLED.store(true, Ordering::Relaxed);
 }
 
 pub fn heap_usage() -> HeapUsage {
@@ -182,6 +190,8 @@ struct Heap {
     recent: [(Block, u8); RECENT_SIZES],
     allocated_bytes: usize,
     moved_bytes: usize,
+    #[cfg(feature = "asan")]
+    quarantine: Quarantine<1_024>,
 }
 
 impl Heap {
@@ -191,10 +201,14 @@ impl Heap {
         recent: [(Block::NONE, 0); RECENT_SIZES],
         allocated_bytes: 0,
         moved_bytes: 0,
+        #[cfg(feature = "asan")]
+        quarantine: Quarantine::EMPTY,
     };
 
     fn usage(&self) -> HeapUsage {
         let unused_bytes = self.small.resident_bytes() + self.large.resident_bytes() - self.allocated_bytes;
+        #[cfg(feature = "asan")]
+        let unused_bytes = unused_bytes - self.quarantine.bytes();
         HeapUsage {
             cached_bytes: self.cached_bytes() as u64,
             fragmented_bytes: (unused_bytes - self.cached_bytes()) as u64,
@@ -208,20 +222,34 @@ impl Heap {
         let (size, align) = (block_bytes(layout.size()), layout.align());
         let (block, zeros) = match self.recent.get_mut(size / ALIGN_BYTES) {
             Some((top, height)) if *height > 0 && align <= ALIGN_BYTES => {
-                *height -= 1;
                 // SAFETY: `free` has stored the link in the block, which nothing else uses.
-                (std::mem::replace(top, Block(unsafe { top.get(Word::Next) })), 0..0)
+                (unsafe { Block::pop(top, height) }, 0..0)
             }
             _ if align <= ALIGN_BYTES => self.grow(size, |arena| arena.allocate(size, gap_bytes))?,
             _ => (self.grow(size, |arena| arena.allocate_aligned(size, align))?, 0..0),
         };
         self.count(0, chunk_bytes(layout.size()));
+        unpoison(block.payload(), layout.size());
         Some((block.payload(), zeros))
     }
 
     #[inline]
     unsafe fn free(&mut self, payload: *mut u8, size: usize) {
         self.count(chunk_bytes(size), 0);
+        // SAFETY: the caller gives up a live block, and the quarantine returns each block once, with its size.
+        unsafe {
+            #[cfg(feature = "asan")]
+            if let Some((payload, size)) = self.quarantine.exchange(NonNull::new_unchecked(payload), size) {
+                self.recycle(payload.as_ptr(), size);
+            }
+            #[cfg(not(feature = "asan"))]
+            self.recycle(payload, size);
+        }
+    }
+
+    /// Makes a freed block available for reuse.
+    #[inline]
+    unsafe fn recycle(&mut self, payload: *mut u8, size: usize) {
         let (block, size) = (Block::from_payload(payload), block_bytes(size));
         // SAFETY: the caller passes a live block, and its size selects the arena that allocated it.
         unsafe {
@@ -242,6 +270,8 @@ impl Heap {
             && self.grow(bytes, |arena| unsafe { arena.resize(Block::from_payload(payload), bytes) });
         if is_resized {
             self.count(chunk_bytes(old_size), chunk_bytes(size));
+            poison(payload, old_size);
+            unpoison(payload, size);
         }
         is_resized
     }
@@ -252,6 +282,7 @@ impl Heap {
         let block = self.grow(bytes, |arena| unsafe { arena.allocate_replacement(old, bytes) })?;
         self.count(0, chunk_bytes(size));
         self.moved_bytes += bytes;
+        unpoison(block.payload(), size);
         NonNull::new(block.payload())
     }
 
@@ -284,10 +315,15 @@ impl Heap {
     }
 
     fn merge_recent_blocks(&mut self) {
+        #[cfg(feature = "asan")]
+        while let Some((payload, size)) = self.quarantine.pop() {
+            // SAFETY: `free` queued the block with its size, and did not recycle it.
+            unsafe { self.recycle(payload.as_ptr(), size) };
+        }
         for (top, height) in &mut self.recent {
-            for _ in 0..std::mem::take(height) {
+            while *height > 0 {
                 // SAFETY: the stack holds `height` linked blocks of the small arena, which nothing else uses.
-                unsafe { self.small.free(std::mem::replace(top, Block(top.get(Word::Next)))) };
+                unsafe { self.small.free(Block::pop(top, height)) };
             }
         }
     }

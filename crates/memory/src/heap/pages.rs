@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::mm::{Advice, madvise};
 
 use crate::mapping::map_aligned;
+use crate::poison::{poison, with_unpoisoned};
 
 pub(super) const SEGMENT_BYTES: usize = 64 << 20;
 /// The size of a segment's bitmap, which is sufficient for the smallest page size.
@@ -38,6 +39,7 @@ pub(super) fn map_segment() -> Option<usize> {
     // SAFETY: the range is the new mapping, and the advice does not change its contents. It fails only on a
     // kernel without huge pages.
     let _ = unsafe { madvise(base.as_ptr().cast(), SEGMENT_BYTES, Advice::LinuxNoHugepage) };
+    poison(base.as_ptr().wrapping_add(BITMAP_BYTES), SEGMENT_BYTES - BITMAP_BYTES);
     let address = base.as_ptr().expose_provenance();
     let number = address / SEGMENT_BYTES;
     SEGMENTS.get(number / WORD_BITS)?.fetch_or(1 << (number % WORD_BITS), Ordering::Relaxed);
@@ -105,7 +107,7 @@ impl Pages {
         unsafe {
             // Locked pages cannot be discarded, but must read as zeros all the same.
             if madvise(start.cast(), bytes, Advice::LinuxDontNeed).is_err() {
-                start.write_bytes(0, bytes);
+                with_unpoisoned(start, bytes, || start.write_bytes(0, bytes));
             }
         }
     }

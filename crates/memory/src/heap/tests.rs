@@ -69,7 +69,7 @@ fn blocks_keep_their_contents_through_resizing_and_released_pages() {
                 assert!(holds(block, layout.size().min(size), mark), "round {round}");
                 (block, Layout::from_size_align(size, layout.align()).unwrap())
             };
-            assert!(block.addr() % layout.align() == 0 && owns(block) != cfg!(feature = "asan"));
+            assert!(block.addr() % layout.align() == 0 && owns(block));
             block.write_bytes(mark, size);
             blocks.push((block, layout, mark));
         }
@@ -141,7 +141,7 @@ fn vector_grows_into_and_out_of_its_own_mapping() {
     vector.reserve_exact(REQUEST_BYTES_MAX);
     assert!(!owns(vector.as_ptr()));
     vector.shrink_to_fit();
-    assert!(owns(vector.as_ptr()) != cfg!(feature = "asan") && vector == vec![7; MIB]);
+    assert!(owns(vector.as_ptr()) && vector == vec![7; MIB]);
     drop(vector);
     assert_eq!(heap_bytes(), before_bytes);
 }
@@ -159,5 +159,35 @@ fn threads_free_each_others_blocks() {
         }
         drop(sender);
         assert_eq!(receiver.iter().filter(|value| *value == vec![value[0]; value.len()]).count(), 9_000);
+    });
+}
+
+#[test]
+#[cfg(not(feature = "asan"))]
+fn overwritten_link_of_a_free_block_aborts() {
+    use crate::planted_faults::{assert_reported, plant};
+
+    /// Selects a live block as the target of the link.
+    const LIVE_BLOCK: Option<usize> = None;
+    const TEXT: Option<usize> = Some(usize::from_ne_bytes(*b"xxxxxxxx"));
+    let mut cases = vec![(100, Word::Next, TEXT), (100, Word::Next, Some(0))];
+    for word in [Word::Next, Word::Previous, Word::Older, Word::Newer] {
+        cases.extend([TEXT, Some(0), LIVE_BLOCK].map(|link| (MIB, word, link)));
+    }
+    assert_reported("has an invalid link", &cases, |(size, word, link)| {
+        let (mut heap, layout) = (Heap::EMPTY, Layout::array::<u8>(size).unwrap());
+        let payloads = [(); 7].map(|()| heap.allocate(layout, 0).unwrap().0);
+        // SAFETY: each block is freed once, and the overwritten word is within the middle block of the lists.
+        unsafe {
+            for index in [1, 3, 5] {
+                heap.free(payloads[index], size);
+            }
+            let link = link.unwrap_or(Block::from_payload(payloads[0]).0);
+            plant(payloads[3].cast::<usize>().add(word as usize - 1), link);
+            heap.free(payloads[2], size);
+        }
+        for _ in 0..3 {
+            heap.allocate(layout, 0);
+        }
     });
 }
