@@ -6,37 +6,28 @@ import random
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 import pytest
 import redis
-from replication.proxy import Proxy
+from support.backups import address, run, succeed
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.every_type import assert_equal, fill, values_of
-from support.forked_commands import ForkedCommand, run_command
+from support.forked_commands import ForkedCommand
 from support.ports import free_port
 from support.programs import require_program
 from support.real_server import server
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
-from pycluster.client import Address
-from pycluster.client.options import ClientOptions
-from pycluster.node._engine import check_rdb
 from pycluster.runtime.parsing.key_patterns import compile_matcher
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.reader import Backup, open_backup
 from pycluster.transfer.backup.restore_plan import RestorePlan
 from pycluster.transfer.backup.restore_run import RestoreRun
-from pycluster.transfer.backup.snapshot_link import SnapshotLink
-from pycluster.transfer.backup.snapshotter import Snapshotter
-from pycluster.transfer.backup.source_client import SourceClient
-from pycluster.transfer.backup.writer import DirectoryWriter
-from pycluster.transfer.endpoints import Endpoint, cluster_endpoint, current_primaries
-from pycluster.transfer.errors import SourceError
+from pycluster.transfer.endpoints import cluster_endpoint
 
 LIBRARY = "#!lua name=greetings\nredis.register_function('greet', function() return 'hello' end)"
 COUNTERS = 40
@@ -96,16 +87,6 @@ class BackgroundWriter:
         self._thread.join(COMMAND_TIMEOUT_S)
         assert not self._thread.is_alive()
         self._client.close()
-
-
-def run(*args: str) -> Any:
-    return run_command(args, timeout_s=COMMAND_TIMEOUT_S)
-
-
-def succeed(*args: str) -> str:
-    done = run(*args)
-    assert done.returncode == 0, done.stderr + done.stdout
-    return str(done.stdout)
 
 
 @pytest.mark.parametrize(
@@ -205,10 +186,6 @@ def test_errors_do_not_leak_url_passwords(backup: Path, tmp_path: Path) -> None:
     ):
         done = run(*args)
         assert (done.returncode, "hunter2" in done.stdout + done.stderr) == (2, False), done
-
-
-def address(client: Any) -> str:
-    return f"127.0.0.1:{client.connection_pool.connection_kwargs['port']}"
 
 
 def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backup: Path) -> None:
@@ -330,102 +307,6 @@ def test_restore_to_older_server_skips_only_unsupported_keys(tmp_path: Path) -> 
         assert values_of(new, keys) == values_of(old, keys)
 
 
-def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
-    (tmp_path / "a").mkdir()
-    (tmp_path / "b").mkdir()
-    mode = ("--cluster-enabled", "yes")
-    with (
-        server(require_program("redis-server"), tmp_path / "a", *mode) as old,
-        server(require_program("redis-server"), tmp_path / "b", *mode) as new,
-    ):
-        ports = [client.connection_pool.connection_kwargs["port"] for client in (old, new)]
-        old.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)
-        new.execute_command("CLUSTER ADDSLOTSRANGE", 8192, 16383)
-        bus_port = new.config_get("cluster-port")["cluster-port"]
-        old.execute_command("CLUSTER MEET", "127.0.0.1", ports[1], bus_port)
-        for client in (old, new):
-            wait_until(partial(_is_cluster_ok, client), "slots")
-        # Both keys are in slot 5061.
-        old.mset({"{bar}1": 1, "{bar}2": 2})
-        old_id = old.execute_command("CLUSTER MYID").decode()
-        new.execute_command("CLUSTER SETSLOT", 5061, "IMPORTING", old_id)
-        with new.client() as connection:
-            connection.execute_command("ASKING")
-            connection.execute_command("SET", "{bar}1", 1)
-        assert new.dbsize() == 1
-        assert "wrote 2 keys" in succeed("backup", str(tmp_path / "backup"), "--from", address(old))
-
-
-def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> None:
-    with server(require_program("redis-server"), tmp_path) as source, Proxy() as proxy:
-        source.set("large", "x" * 3_000_000)
-        source.config_set("rdbcompression", "no")
-        proxy.target = source.connection_pool.connection_kwargs["port"]
-        proxy.cut_after(1_000_000)
-        succeed("backup", str(tmp_path / "backup"), "--from", f"127.0.0.1:{proxy.port}")
-        assert proxy.bytes_to_client > 3_000_000
-        assert check_rdb(tmp_path / "backup" / "server.rdb")["types"]["string"] == 1
-
-
-def test_backup_continues_from_the_new_primary_after_its_source_is_removed(
-    up: Callable[..., int], command_line: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    port = up(nodes=2, replicas=1)
-    redis.Redis(port=port).set("key", "value")
-    endpoint: Endpoint = [("127.0.0.1", port)], {}
-    copy_to = SnapshotLink.copy_to
-
-    def remove_primary(*_args: object) -> None:
-        monkeypatch.setattr(SnapshotLink, "copy_to", copy_to)
-        redis.Redis(port=port + 1).execute_command("CLUSTER FAILOVER")
-        wait_until(lambda: current_primaries(command_line.path, 0) != endpoint[0], "the switchover")
-        wait_until(lambda: command_line.status()["state"] == "ok", "the new roles")
-        command_line.succeed("remove-node", str(port), "--force")
-        raise SourceError("the server closed the connection")
-
-    monkeypatch.setattr(SnapshotLink, "copy_to", remove_primary)
-    with (
-        SourceClient(endpoint) as by_url,
-        SourceClient(endpoint, partial(current_primaries, command_line.path, 0)) as by_map,
-        DirectoryWriter(tmp_path / "backup") as writer,
-    ):
-        snapshotter = Snapshotter(writer, lambda _done, _total: None)
-        assert [snapshotter.take_snapshots(each).keys for each in (by_url, by_map)] == [1, 1]
-
-
-def test_keepalives_do_not_reset_a_snapshot_that_is_read_slowly() -> None:
-    with LocalCluster(nodes=1, replicas=0) as cluster, redis.Redis(*cluster.address) as client:
-        client.set("large", random.Random(0).randbytes(20_000_000))
-        with SnapshotLink(Address(*cluster.address), ClientOptions()) as link:
-
-            def write_slowly(_chunk: memoryview) -> None:
-                # The round trip lets the server fill the socket buffers, and finally close its socket.
-                client.ping()
-                link.keep_alive()
-
-            link.begin()
-            assert link.copy_to(write_slowly) == 1
-
-
-def test_interrupted_backup_leaves_no_files(tmp_path: Path) -> None:
-    (tmp_path / "server").mkdir()
-    (tmp_path / "backups").mkdir()
-    # The delay makes the source wait for more replicas before it sends the snapshot.
-    options = ("--repl-diskless-sync-delay", "3600")
-    with server(require_program("redis-server"), tmp_path / "server", *options) as source:
-        folder = tmp_path / "backups" / "today"
-        messages = tmp_path / "messages"
-        command = ForkedCommand(
-            ["backup", str(folder), "--from", address(source)], (messages, messages), cwd=tmp_path
-        )
-        wait_until(lambda: "slave0" in source.info("replication"), "the sync request")
-        assert [path.name for path in folder.parent.iterdir()] == ["today.partial"]
-        command.send_signal(signal.SIGINT)
-        assert command.wait(COMMAND_TIMEOUT_S) == 130
-        assert messages.read_text().strip() == "interrupted: no backup was created"
-        assert list(folder.parent.iterdir()) == []
-
-
 def test_backup_reports_a_full_disk(source: LocalCluster) -> None:
     full = Path("/dev/full")
     messages = source.directory / "messages"
@@ -454,137 +335,6 @@ def test_match_patterns_agree_with_the_keys_command(source: LocalCluster) -> Non
         client.delete(*keys)
 
 
-def test_restore_settings_applies_cache_size_and_per_port_settings(command_line: CommandLine) -> None:
-    port = free_port()
-    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
-    command_line.succeed(
-        "up", "--detach", *topology_args, "--cache", "64mb", "--plain-port", f"{port},maxmemory=20mb"
-    )
-    folder = str(command_line.path.with_name("backup"))
-    command_line.succeed("backup", folder)
-    command_line.succeed("up", "--maxmemory", "80mb", "--plain-port", f"{port},maxmemory=30mb")
-    output = command_line.succeed("restore", folder)
-    assert f"the cluster keeps its own --cache and maxmemory of port {port}" in output
-    before = command_line.config
-    dry = command_line.succeed("restore", folder, "--settings", "--dry-run")
-    assert f"port {port}: maxmemory would be 20mb (currently 30mb)\n" in dry
-    assert command_line.config == before
-    command_line.succeed("restore", folder, "--settings")
-    config = json.loads((command_line.path / "cluster.json").read_text())
-    assert config["cache"] == "64mb"
-    assert config["port_settings"] == {str(port): {"maxmemory": "20mb"}}
-    command_line.succeed("config", "set", "save", "900 1")
-    command_line.succeed("backup", f"{folder}2")
-    command_line.succeed("config", "set", "save", "")
-    command_line.succeed("restore", f"{folder}2", "--settings", "--match", "none")
-    assert command_line.config.settings["save"] == "900 1"
-
-    with redis.Redis(port=port) as client:
-        client.config_set("hz", 23)
-        command_line.succeed("backup", f"{folder}3")
-        assert "CONFIG SET" not in command_line.run("restore", f"{folder}3", "--settings").stderr
-        client.config_set("hz", 10)
-        command_line.succeed("restore", f"{folder}3", "--settings")
-        assert client.config_get("hz") == {"hz": "23"}
-
-    command_line.succeed("config", "set", "eviction-protect", "job:*")
-    command_line.succeed("backup", f"{folder}4", "--from", f"127.0.0.1:{port}")
-    assert json.loads(Path(f"{folder}4/backup.json").read_text())["settings"] == {
-        "maxmemory": str(20 << 20),
-        "maxmemory-policy": "noeviction",
-        "eviction-protect": "job:*",
-        "save": "900 1",
-    }
-
-
-@pytest.mark.extended("test_settings_that_widen_eviction_are_detected")
-def test_restore_settings_never_silently_evicts_keys(
-    command_line: CommandLine,
-) -> None:
-    port, folder = free_port(), str(command_line.path.with_name("backup"))
-    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
-    cache = f"{port},maxmemory=16mb,maxmemory-policy=allkeys-lru"
-    command_line.succeed("up", "--detach", *topology_args, "--plain-port", cache)
-    with redis.Redis(port=port) as client:
-        client.set("page", 1)
-        command_line.succeed("backup", folder)
-        command_line.succeed("up", "--plain-port", f"{port},maxmemory=50mb,maxmemory-policy=noeviction")
-        client.delete("page")
-        for number in range(25):
-            client.set(f"job:{number}", bytes(1_000_000))
-        before = command_line.config
-        for options in (["--missing"], ["--replace", "--match", "none"]):
-            refused = command_line.run("restore", folder, "--settings", *options)
-            assert refused.returncode != 0
-            assert f"existing keys of port {port} become evictable under allkeys-lru" in refused.stderr
-        assert "or --yes" in command_line.succeed("restore", folder, "--settings", "--missing", "--dry-run")
-        assert (client.dbsize(), command_line.config) == (25, before)
-        command_line.succeed("up", "--plain-port", f"{port},maxmemory-policy=allkeys-lru")
-        evicting = command_line.run("restore", folder, "--settings", "--missing")
-        assert (evicting.returncode, "will be evicted" in evicting.stderr, client.dbsize()) == (2, True, 25)
-        command_line.succeed("restore", folder, "--settings", "--missing", "--yes")
-        assert client.dbsize() < 25
-
-
-def test_restore_settings_rebuilds_ports_and_a_port_restore_stays_in_scope(
-    command_line: CommandLine, tmp_path: Path
-) -> None:
-    source, folder = CommandLine(tmp_path / "source"), str(tmp_path / "backup")
-    jobs, cache = free_port(), free_port()
-    start = ("up", "--detach", "--nodes", "1", "--replicas", "0", "--tls", "--port", str(free_port()))
-    try:
-        ports = ("--redis-port", f"{jobs},maxmemory=20mb", "--cache-port", f"{cache},timeout=9")
-        source.succeed(*start, *ports, "--appendonly", "no", "--user", "app on >old ~* +@all")
-        for port in (jobs, cache):
-            with redis.Redis(port=port, db=3) as client:
-                client.set("key", port)
-                client.config_set("hz", 23)
-        source.succeed("backup", folder)
-    finally:
-        source.run("down")
-    command_line.succeed(*start)
-    before = command_line.config
-    assert "2 keys would be restored" in command_line.succeed("restore", folder, "--settings", "--dry-run")
-    assert command_line.config.ports == before.ports
-    assert "TLS clients need a new CA certificate" in command_line.succeed("restore", folder, "--settings")
-    assert command_line.config.ports == source.config.ports
-    for port in (jobs, cache):
-        with redis.Redis(port=port, db=3) as client:
-            assert (client.get("key"), client.config_get("hz")) == (b"%d" % port, {"hz": "23"})
-
-    command_line.succeed("up", "--appendonly", "yes", "--user", "app on >new ~* +@all")
-    output = command_line.succeed("restore", folder, "--only", str(jobs), "--replace", "--settings")
-    assert "other ports: appendonly" in output
-    assert "skipped existing users, which all ports share: app" in output
-    command_line.succeed("up", "--user", "app on >newer ~* +@all")
-    succeed("backup", f"{folder}2", "--from", f"127.0.0.1:{jobs}")
-    command_line.succeed("up", "--user", "app on >new ~* +@all")
-    assert "share: app" in succeed("restore", f"{folder}2", "--to", f"127.0.0.1:{jobs}", "--replace")
-    with redis.Redis(port=jobs, username="app", password="new") as client:
-        assert client.config_get("appendonly") == {"appendonly": "yes"}
-    assert "lower durability" in command_line.succeed("restore", folder, "--settings", "--dry-run")
-
-
-def test_restore_settings_rejects_insufficient_maxmemory_before_writing(command_line: CommandLine) -> None:
-    port, folder = free_port(), str(command_line.path.with_name("backup"))
-    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()), "--cache", "200mb")
-    command_line.succeed("up", "--detach", *topology_args, "--plain-port", f"{port},maxmemory=16mb")
-    with redis.Redis(port=port) as client:
-        client.set("page", 1)
-        command_line.succeed("backup", folder)
-        command_line.succeed("up", "--plain-port", f"{port},maxmemory=50mb")
-        client.delete("page")
-        client.set("job", bytes(20_000_000))
-        for options in (["--dry-run"], []):
-            refused = command_line.run("restore", folder, "--settings", "--missing", *options)
-            assert (refused.returncode != 0, "eviction is off" in refused.stderr) == (True, True)
-        assert not client.exists("page")
-    dry = command_line.succeed("restore", folder, "--dry-run", "--match", "none:*")
-    assert f"the target already has data on port {port} (keys: 1)" in dry
-    assert "no key in the backup matches 'none:*'" in dry
-    assert "matches" not in command_line.succeed("restore", folder, "--dry-run", "--match", "p*")
-
-
 def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
@@ -600,24 +350,3 @@ def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
         client.delete("key")
         succeed("restore", folder, "--to", url)
         assert client.get("key") == b"1"
-
-
-def test_supervisor_takes_scheduled_backups_and_reports_failures(command_line: CommandLine) -> None:
-    folder = command_line.path.with_name("backups")
-    topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
-    command_line.succeed("up", "--detach", *topology_args, "--backup-dir", str(folder), "--backup-keep", "1")
-    wait_until(lambda: any(folder.glob("*Z/backup.json")), "the first backup")
-    # Creating a directory in place of a dangling symbolic link fails, and so do the backups.
-    (folder / "nowhere").symlink_to("file")
-    changed = command_line.run("up", "--backup-dir", str(folder / "nowhere"), "--backup-every", "6h")
-    assert changed.stderr == f"backing up every 6h to {folder}/nowhere, keeping the last 1\n"
-    (folder / "file").write_text("")
-    refused = command_line.run("up", "--backup-dir", str(folder / "nowhere" / "deep"))
-    assert (refused.returncode, "nowhere is not a directory" in refused.stderr) == (2, True)
-    wait_until(lambda: "backup failed" in command_line.run("status").stdout, "the backup failure")
-    assert "backup failed" in command_line.succeed("history")
-    assert command_line.status()["backup_problem"]
-
-
-def _is_cluster_ok(client: Any) -> bool:
-    return bool(client.cluster("INFO")["cluster_state"] == "ok")

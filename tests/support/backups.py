@@ -1,0 +1,20 @@
+"""Runs `backup` and `restore` against a source or target that the arguments name."""
+
+from typing import Any
+
+from support.command_line import COMMAND_TIMEOUT_S
+from support.forked_commands import run_command
+
+
+def run(*args: str) -> Any:
+    return run_command(args, timeout_s=COMMAND_TIMEOUT_S)
+
+
+def succeed(*args: str) -> str:
+    done = run(*args)
+    assert done.returncode == 0, done.stderr + done.stdout
+    return str(done.stdout)
+
+
+def address(client: Any) -> str:
+    return f"127.0.0.1:{client.connection_pool.connection_kwargs['port']}"
