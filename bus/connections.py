@@ -241,8 +241,8 @@ class Bus:
                 await frames.send(encode(await self.query_host(message)))
             case WatchSettings():
                 await stream_settings(self.runner, frames)
-            case AwaitPortReplica():
-                await send_port_replica(self.runner, frames)
+            case AwaitPortReplica() as awaited:
+                await send_port_replica(self.runner, frames, awaited)
             case WatchView():
                 await stream_view(self.runner, frames)
             case VersionsQuestion():

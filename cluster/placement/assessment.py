@@ -7,6 +7,7 @@ import attrs
 
 from pycluster.cluster.placement.layout import Layout, Node, Redundancy, Shard
 from pycluster.cluster.placement.preview import preview_plan
+from pycluster.cluster.placement.surplus import surplus_port_replicas
 
 REBALANCE_HINT = "run `rebalance`"
 
@@ -71,6 +72,9 @@ def _find_weaknesses(layout: Layout) -> dict[str, _Weakness]:
         )
         remedy = found["copies"].remedy if short else _growth_hint(layout, spares)
         found["spares"] = _Weakness(len(spares), problem, remedy)
+    if surplus := list(surplus_port_replicas(layout)):
+        problem = f"{surplus[0].node.name} is a surplus replica of {surplus[0].shard.display_name}"
+        found["surplus"] = _Weakness(len(surplus), problem, f"{REBALANCE_HINT} once all nodes are up")
     return found
 
 

@@ -23,6 +23,7 @@ from pycluster.cluster.placement.observation import missing_report, observe_layo
 from pycluster.cluster.placement.port_replicas import PortReplicaRequests, describe_replica
 from pycluster.cluster.placement.scheduler import schedule_steps
 from pycluster.cluster.placement.steps import StepKey, key_of
+from pycluster.cluster.placement.surplus import removable_port_replicas, surplus_port_replicas
 from pycluster.cluster.view import ShardId
 
 QUIET_MS = 3_000
@@ -38,6 +39,8 @@ BACKOFF_MIN_MS, BACKOFF_MAX_MS = 1_000, 300_000
 """The delay before a failed step is retried. It doubles with each failure."""
 REFUSAL_BACKOFF_MS = 4 * BACKOFF_MIN_MS
 """The delay after the third failure. From then on, the plan tries other steps instead of waiting."""
+REMOVAL_TIMEOUT_MS = 60_000
+"""How long a plan waits for the removal of a surplus replica. Its supervisor may be down or too old."""
 RETRY_WAIT = "the retry of a failed step"
 
 
@@ -75,6 +78,7 @@ class PlacementDriver:
         self._proposed_goals: Proposal | None = None
         self._incarnations: object = None
         self._quiet_until_ms = self._check_ms = self._replan_ms = 0
+        self._removal_deadline_ms: int | None = None
         self._waits_for = self._obstacle = ""
 
     def reconcile(self, cluster_map: ClusterMap, *, now_ms: int) -> None:
@@ -120,7 +124,7 @@ class PlacementDriver:
                 running.cancel()
         if not self._is_pending or cluster_map.placement.planned_for != current:
             self._failures, self._waits_for, self._obstacle = {}, "", ""
-            self._port_replicas = PortReplicaRequests()
+            self._port_replicas, self._removal_deadline_ms = PortReplicaRequests(), None
 
     def _record_outcome(self, running: RunningStep, now_ms: int) -> None:
         self._running.remove(running)
@@ -190,6 +194,8 @@ class PlacementDriver:
         if starting := [each for each in goals.port_replicas if each not in layout.refused]:
             self._waits_for = describe_replica(starting[0], cluster_map)
             return
+        if self._awaits_removal(layout, now_ms):
+            return
         on_hold = shards_on_hold(layout, self._controller.incarnations)
         failed = {key: each for key, each in self._failures.items() if now_ms < each.retry_ms}
         on_hold |= {each.shard_id: RETRY_WAIT for each in failed.values() if not each.is_refusal}
@@ -221,6 +227,16 @@ class PlacementDriver:
             self._replan_ms = now_ms + REPLAN_INTERVAL_MS
             self._replan(layout, goals, refused)
 
+    def _awaits_removal(self, layout: Layout, now_ms: int) -> bool:
+        """Whether to wait until a supervisor removes a surplus replica, which raises its host's limits."""
+        if not (removable := removable_port_replicas(layout)):
+            return False
+        self._removal_deadline_ms = self._removal_deadline_ms or now_ms + REMOVAL_TIMEOUT_MS
+        if now_ms >= self._removal_deadline_ms:
+            return False
+        self._waits_for = f"the removal of the surplus replica {removable[0].node.name}"
+        return True
+
     def _explain_wait(self, layout: Layout, holds: Iterable[str]) -> None:
         """Record why no step can start. A stalled backfill is an obstacle."""
         syncing = (node for shard in layout.shards for node in shard.running_nodes if not node.is_synced)
@@ -242,10 +258,13 @@ class PlacementDriver:
         """Start the next plan after one that is complete or stuck, or record that nothing is left to do."""
         goals = choose_goals(layout)
         schedule = schedule_steps(layout, goals, refused=refused)
-        if not (schedule.steps or schedule.is_waiting or schedule.obstacle or goals.port_replicas):
+        if schedule.steps or schedule.is_waiting or schedule.obstacle or goals.port_replicas:
+            if goals != previous:
+                self._commit(goals)
+        elif list(surplus_port_replicas(layout)) != removable_port_replicas(layout):
+            self._explain_wait(layout, ())
+        else:
             self._commit(None)
-        elif goals != previous:
-            self._commit(goals)
 
     def _commit(self, goals: Goals | None) -> None:
         self._failures = {}

@@ -155,7 +155,7 @@ def _goal(layout: Layout, assignment: Assignment, group_id: GroupId) -> ShardGoa
 def choose_port_replicas(layout: Layout) -> Iterator[PortReplica]:
     """Choose a host for one more replica of each plain port that lacks the required redundancy.
 
-    Each such replica is an additional, permanent process. It therefore shares a host with another copy only
+    Each such replica is an additional process. It therefore shares a host with another copy only
     to replace a leaving node or to acknowledge writes. Hosts that have refused are tried last, in rotation.
     """
     hosts = {node.host_id: node for shard in layout.shards for node in shard.staying_nodes}

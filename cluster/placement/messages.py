@@ -9,7 +9,7 @@ from pycluster.cluster.map.placement_changes import SetDraining, SetPlacement
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.placement.layout import Layout
 from pycluster.cluster.view import is_counter, is_port
-from pycluster.cluster.wire import wire_names
+from pycluster.cluster.wire import LATER, wire_names
 
 
 @message_class
@@ -85,9 +85,22 @@ class PlacementState:
 @message_class
 @attrs.frozen(kw_only=True)
 class AwaitPortReplica:
-    """The supervisor's request for a `StartPortReplica`. The bus replies only when the plan has one."""
+    """The supervisor's request for a `StartPortReplica`. The bus replies only when the plan has one.
+
+    With `removes_surplus`, the reply may also be a `RemoveSurplusReplica`.
+    """
 
     wire_name = "AwaitPortReplica"
+
+    removes_surplus: bool = attrs.field(default=False, metadata={LATER: True})
+
+
+@message_class
+@attrs.frozen(kw_only=True)
+class RemoveSurplusReplica:
+    """Directs the supervisor to query the layout, and to remove its surplus replica of a port, if any."""
+
+    wire_name = "RemoveSurplusReplica"
 
 
 @message_class

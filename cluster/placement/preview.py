@@ -10,6 +10,7 @@ from pycluster.cluster.placement.goals import choose_goals, choose_port_replicas
 from pycluster.cluster.placement.layout import Layout, Node, Shard, has_room
 from pycluster.cluster.placement.scheduler import schedule_steps
 from pycluster.cluster.placement.steps import Disband, MoveSlots, Promote, Release, Replicate, Step
+from pycluster.cluster.placement.surplus import removable_port_replicas
 from pycluster.cluster.slots import from_bitset, to_bitset
 
 
@@ -44,6 +45,9 @@ def preview_plan(layout: Layout, goals: Goals | None = None) -> Preview:
         for replica in goals.port_replicas:
             steps.append(replica)
             layout = _with_port_replica(layout, replica)
+        for removal in removable_port_replicas(layout):
+            steps.append(removal)
+            layout = apply_step(layout, removal)
         while (schedule := schedule_steps(layout, goals)).steps:
             for step in schedule.steps:
                 steps.append(step)

@@ -1,4 +1,4 @@
-"""Applies the `--placement` of a start, and starts the replicas that automatic placement needs."""
+"""Applies the `--placement` of a start, and starts and removes the replicas of ports for a plan."""
 
 import logging
 from math import inf
@@ -10,8 +10,10 @@ from pycluster.cluster.placement.messages import (
     AwaitPortReplica,
     ChangePlacement,
     RefusePortReplica,
+    RemoveSurplusReplica,
     StartPortReplica,
 )
+from pycluster.cluster.placement.surplus import removable_port_replicas
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.changes.checks.data_loss import describe_replica_overflow, predict_impact
 from pycluster.supervisor.changes.checks.ports import check_announced_port
@@ -23,7 +25,7 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map, own_host_
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
-from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
+from pycluster.supervisor.monitoring.connections.placement_requests import commit_request, local_client
 from pycluster.supervisor.runner.membership import Membership
 from pycluster.supervisor.runner.process_tree import ProcessTree
 
@@ -52,20 +54,39 @@ async def apply_placement(directory: ClusterDirectory, options: PlacementOptions
     log.error("the placement was not changed; run `up --placement %s` again", options.mode)
 
 
-async def start_port_replicas(tree: ProcessTree, membership: Membership) -> None:
-    """Start replicas as the bus directs, until cancelled. While there are none, the bus sends nothing."""
+async def manage_port_replicas(tree: ProcessTree, membership: Membership) -> None:
+    """Start and remove replicas as the bus directs, until cancelled. Between plans, the bus sends nothing."""
     while True:
         is_started = False
         try:
             directive = await query_bus(
-                tree.directory.bus_socket, AwaitPortReplica(), StartPortReplica, timeout_s=inf
+                tree.directory.bus_socket, AwaitPortReplica(removes_surplus=True), object, timeout_s=inf
             )
-            is_started = await _start_or_refuse(tree, membership, directive.plain_port)
+            if isinstance(directive, StartPortReplica):
+                is_started = await _start_or_refuse(tree, membership, directive.plain_port)
+            elif isinstance(directive, RemoveSurplusReplica):
+                await _remove_surplus(tree, membership)
         except BusUnresponsiveError as exc:
             log.debug("the bus is restarting: %s", exc)
         except SupervisorError as exc:
             log.debug("the coordinator has missed a refusal, and infers it from a timeout: %s", exc)
         await trio.sleep(RETRY_DELAY_S if is_started else REPLICA_RETRY_DELAY_S)
+
+
+async def _remove_surplus(tree: ProcessTree, membership: Membership) -> None:
+    """Remove one of this host's surplus replicas, if its shard is in sync. Log a failure."""
+    try:
+        async with tree.change_lock:
+            state = await trio.to_thread.run_sync(local_client(tree.directory).query, abandon_on_cancel=True)
+            if not state.cluster_map.placement.is_auto or state.missing_report:
+                return
+            surplus = {step.node.node_id for step in removable_port_replicas(state.layout)}
+            # A removal can take minutes, so the next one needs a new layout.
+            if plan := next((each for each in tree.config.active_nodes if each.node_id in surplus), None):
+                await membership.remove([plan])
+                log.info("removed %s, a surplus replica of port %d", plan.name, plan.plain_port)
+    except SupervisorError as exc:
+        limited_log.warning("cannot remove a surplus replica: %s", exc)
 
 
 async def _start_or_refuse(tree: ProcessTree, membership: Membership, plain_port: int) -> bool:

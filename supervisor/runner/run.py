@@ -24,7 +24,7 @@ from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.runner.announcement import announce
 from pycluster.supervisor.runner.children import Child, ChildEvent
 from pycluster.supervisor.runner.display import Display
-from pycluster.supervisor.runner.placement_agent import apply_placement, start_port_replicas
+from pycluster.supervisor.runner.placement_agent import apply_placement, manage_port_replicas
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.replaced_hosts import remove_replaced_hosts
 from pycluster.supervisor.runner.requests import handle_request
@@ -119,7 +119,7 @@ class SupervisorRun:
                 self._host.may_sync_settings.set()
                 tasks.start_soon(self._host.committer.run)
                 tasks.start_soon(self._host.backups.run)
-                tasks.start_soon(start_port_replicas, self._host.tree, self._host.membership)
+                tasks.start_soon(manage_port_replicas, self._host.tree, self._host.membership)
                 tasks.start_soon(remove_replaced_hosts, self._directory)
                 if self._claimed.plan.placement is not None:
                     tasks.start_soon(apply_placement, self._directory, self._claimed.plan.placement)

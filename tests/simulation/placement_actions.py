@@ -13,8 +13,10 @@ from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change
 from pycluster.cluster.map.cluster_map import HostId, HostRecord
 from pycluster.cluster.map.member_changes import AddMember
 from pycluster.cluster.map.placement_changes import SetDraining, SetPlacement, current_goals
+from pycluster.cluster.placement.surplus import removable_port_replicas
 
 POLL_INTERVAL_MS = 50
+REMOVAL_INTERVAL_MS = 3_000
 HOSTS_MAX = 7
 NODES_PER_HOST = 2
 SETTLE_MS = 12_000
@@ -36,6 +38,7 @@ class PlacementActions:
     def __init__(self, world: World, replicas: int, zones: Sequence[str], heal: Callable[[], None]) -> None:
         self._world, self._replicas, self._zones, self._heal = world, replicas, zones, heal
         self._hosts_added = 0
+        self._removal_ms = 0.0
         self._started = set(world.members)
         self._lost: set[HostId] = set()
         self.unresponsive_supervisors: set[HostId] = set()
@@ -184,6 +187,19 @@ class PlacementActions:
             shard = next(each for each in cluster_map.shards if each.plain_port == replica.plain_port)
             node_id = identifier("c", int.from_bytes(cluster_map.placement.planned_for))
             self.propose(self._new_member(node_id, replica.host_id, shard.shard_id))
+        if goals and world.timeline.now >= self._removal_ms:
+            self._removal_ms = world.timeline.now + REMOVAL_INTERVAL_MS
+            self._remove_surplus()
+
+    def _remove_surplus(self) -> None:
+        if (host := self._world.coordinator()) is None or host.core is None or host.core.placement is None:
+            return
+        state = host.core.placement.state(host.core.cluster_map, 0)
+        for step in removable_port_replicas(state.layout):
+            if not state.missing_report and step.node.host_id not in self.unresponsive_supervisors:
+                host.core.begin_replica_move(step.node.node_id, None, now_ms=host.now_ms)
+                host.run_core()
+                return
 
 
 def _names(host_ids: Collection[HostId]) -> str:

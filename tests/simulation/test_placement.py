@@ -14,6 +14,7 @@ from pycluster.cluster.map.placement_changes import (
     current_goals,
     is_placement_pending,
 )
+from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.messages import PlacementState
 
 
@@ -141,6 +142,38 @@ def test_no_data_moves_until_a_requested_port_replica_has_started():
     world.advance(5_000)
     assert assignments(world) == before
     assert "a replica of port" in state_of(world).waits_for
+
+
+def grow_from_one_host() -> tuple[World, PlacementActions]:
+    """Join two hosts to a host that has both nodes of a port, with two replicas declared."""
+    world = start_cluster(1, hosts=1, shards=2, replicas=1, ack_replicas=1, pace=4.0)
+    actions = PlacementActions(world, 2, [""], lambda: None)
+    for _ in range(2):
+        world.advance(1_000)
+        actions.join("")
+    return world, actions
+
+
+def test_port_replica_on_the_first_host_is_removed_after_other_hosts_join():
+    world, _actions = grow_from_one_host()
+    converge(world)
+    (port,) = (shard for shard in state_of(world).layout.shards if shard.plain_port)
+    assert sorted(node.host_id for node in port.nodes) == sorted(world.hosts)
+
+
+def test_plan_ends_and_reports_a_surplus_replica_that_its_supervisor_keeps(monkeypatch):
+    monkeypatch.setattr("pycluster.cluster.placement.driver.REMOVAL_TIMEOUT_MS", 2_000)
+    world, actions = grow_from_one_host()
+    actions.unresponsive_supervisors = {world.cluster_map.hosts[0].host_id}
+    wait(world, lambda: "surplus" in state_of(world).waits_for, CONVERGE_MS, "the joins", step_ms=500)
+    wait(
+        world, lambda: not is_placement_pending(world.invariants.newest), CONVERGE_MS, "the wait", step_ms=500
+    )
+    (weakness,) = describe_weaknesses(state_of(world).layout)
+    assert weakness.endswith("is a surplus replica of port 6379; run `rebalance`")
+    actions.unresponsive_supervisors = set()
+    actions.propose(SetPlacement(is_auto=True, replicas=2))
+    converge(world)
 
 
 def test_cluster_shrinks_to_one_host_that_was_not_the_voter():

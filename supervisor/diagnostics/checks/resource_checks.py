@@ -166,7 +166,7 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
                 }:
                     remedy = attrs.evolve(remedy, action=f"{remedy.action}{_ON_ALL_HOSTS}")
             else:
-                remedy = _smallest_node_remedy(reply)
+                remedy = _smallest_node_remedy(cluster, reply)
             problem += f"; it {excess}" if excess else ""
             affects = cluster.impact(plan.node_id, operations="writes")
             yield Finding("trouble", plan.name, problem, remedy, affects)
@@ -180,7 +180,8 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
                 f"its shard holds at most {reply.number('maxmemory') / 2**20:.1f} MiB, because "
                 f"{reply.smallest_node} has a smaller maxmemory than the other nodes"
             )
-            yield Finding("shard-limit", plan.name, problem, _smallest_node_remedy(reply), is_note=True)
+            remedy = _smallest_node_remedy(cluster, reply)
+            yield Finding("shard-limit", plan.name, problem, remedy, is_note=True)
 
 
 def _describe_resident_excess(reply: NodeInfo) -> str:
@@ -211,10 +212,12 @@ def _retry_write_remedy(
     )
 
 
-def _smallest_node_remedy(reply: NodeInfo) -> Remedy:
+def _smallest_node_remedy(cluster: CheckContext, reply: NodeInfo) -> Remedy:
+    # Automatic placement needs the node for the declared replicas, and reports surplus nodes itself.
+    alternative = "" if cluster.has_auto_placement else ", or remove that node"
     return Remedy(
         f"raise the limit of {reply.smallest_node} with `{program_name()} up --cache SIZE` or --maxmemory on "
-        "its host, or remove that node"
+        f"its host{alternative}"
     )
 
 
