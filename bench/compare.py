@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from pycluster.bench import results, servers
+from pycluster.bench import publish, results, servers
 from pycluster.bench.comparison_run import ComparisonRun
 from pycluster.bench.definitions.kinds.base import ROUNDS_DEFAULT, Benchmark
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES, Stage
@@ -86,6 +86,12 @@ class UnknownBenchmarkError(click.ClickException):
     help="Write a Markdown table to this file.",
 )
 @click.option(
+    "--publish",
+    "should_publish",
+    is_flag=True,
+    help="Write the --json file into the documentation, unless a row fails or the run is interrupted.",
+)
+@click.option(
     "--list", "list_rows", is_flag=True, help="List the rows, or those that --only selects, and exit."
 )
 @click.option("--check", "is_check", is_flag=True, hidden=True, help="Validate the other options and exit.")
@@ -103,6 +109,7 @@ def main(
     load_core: int | None,
     json_path: Path | None,
     markdown_path: Path | None,
+    should_publish: bool,
     list_rows: bool,
     is_check: bool,
 ) -> None:
@@ -117,9 +124,10 @@ def main(
       scripts/bench --only get --quick
       scripts/bench --only get-100 --peer valkey --peer floor --commit HEAD~1
       scripts/bench --all --json results.json
-      scripts/bench summary --json results.json
-      scripts/bench publish results.json
+      scripts/bench summary --json results.json --publish
     """
+    if should_publish and (json_path is None or quick or subject != "pycluster"):
+        raise click.UsageError("--publish needs --json FILE, and cannot be used with --quick or --subject")
     try:
         selected = select_benchmarks(only, extra=extra or ((plan is not None or list_rows) and not only))
     except ValueError as exc:
@@ -166,6 +174,8 @@ def main(
         if run.comparison.rows:
             results.wide_console().print(results.to_table(run.comparison))
     _finish(run, planned, markdown_path, is_interrupted=is_interrupted)
+    if should_publish:
+        click.get_current_context().invoke(publish.main, paths=(json_path,))
 
 
 def _finish(

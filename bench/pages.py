@@ -6,15 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.bench.chart import draw_chart
-from pycluster.bench.definitions.kinds.django import (
-    CACHE_PORT,
-    CLUSTER_CACHE,
-    LOCMEM,
-    NEAR_CACHE,
-    PYLIBMC,
-    TCP,
-    time_metric_name,
-)
 from pycluster.bench.definitions.kinds.metrics import FLOOR_SERVER
 from pycluster.bench.definitions.kinds.ports import PORT_KINDS, port_metric_name
 from pycluster.bench.errors import BenchError
@@ -24,6 +15,8 @@ from pycluster.bench.results import format_estimate, format_number, markdown_tab
 
 PAGE, RESULTS = "docs/benchmarks.md", "bench/results.md"
 VALKEY = "valkey"
+SPREAD_MAX = 2
+"""The ports table omits a row if a ratio's upper bound exceeds this multiple of its lower bound."""
 
 
 @attrs.frozen
@@ -38,23 +31,7 @@ class Summary:
     rows: Mapping[str, str]
 
 
-DJANGO, PORTS, CPU, FLOOR = "django", "ports", "cpu-per-operation", "floor-server"
-DJANGO_COLUMNS = {
-    "django-get": "`get`",
-    "django-set": "`set`",
-    "django-get-many": "`get_many` of 20",
-    "django-aget": "`aget`",
-    "django-cache-page": "`cache_page` hit",
-}
-DJANGO_ROWS = {
-    CLUSTER_CACHE: "**pycluster's backend**",
-    TCP: "The same over TCP",
-    NEAR_CACHE: "The same with its near cache",
-    CACHE_PORT: "`RedisCache`, cache port",
-    PYLIBMC: "pylibmc, memcached",
-    LOCMEM: "`LocMemCache`",
-}
-CACHED_HIT = {"cached-hit": "A `@cached` hit"}
+PORTS, CPU, FLOOR = "ports", "cpu-per-operation", "floor-server"
 FLOOR_ROWS = {"get-100-p1": "without a pipeline", "get-100-p16": "with a pipeline of 16"}
 PORTS_ROWS = {
     "ports-redis-py: time": "Time of a redis-py GET",
@@ -63,15 +40,15 @@ PORTS_ROWS = {
     "ports-connect: cpu per op": "CPU to connect, GET and close",
     "ports-set-p16: throughput": "SET throughput, pipeline of 16",
     "ports-set-500k: throughput": "SET throughput, 500 kB values",
-    "ports-open-10k: p50": "10,000 op/s: median latency",
-    "ports-open-10k: p99": "10,000 op/s: p99 latency",
-    "ports-open-20k: p50": "20,000 op/s: median latency",
-    "ports-open-20k: p99": "20,000 op/s: p99 latency",
-    "ports-open-50k: p50": "50,000 op/s: median latency",
-    "ports-open-50k: p99": "50,000 op/s: p99 latency",
-    "ports-latency: throughput": "100,000 op/s: achieved rate",
-    "ports-latency: p50": "100,000 op/s: median latency",
-    "ports-latency: p99": "100,000 op/s: p99 latency",
+    "ports-open-10k: p50": "Median latency at 10,000 op/s",
+    "ports-open-10k: p99": "p99 latency at 10,000 op/s",
+    "ports-open-20k: p50": "Median latency at 20,000 op/s",
+    "ports-open-20k: p99": "p99 latency at 20,000 op/s",
+    "ports-open-50k: p50": "Median latency at 50,000 op/s",
+    "ports-open-50k: p99": "p99 latency at 50,000 op/s",
+    "ports-latency: throughput": "Achieved rate at 100,000 op/s",
+    "ports-latency: p50": "Median latency at 100,000 op/s",
+    "ports-latency: p99": "p99 latency at 100,000 op/s",
     "ports-memory: data per GB": "Data per GB of RAM",
 }
 """The label of each metric that is measured at every kind of port, by ``NAME: METRIC``."""
@@ -119,7 +96,7 @@ SUMMARIES = {
         {
             "ports-idle: CPU": "CPU of the idle cluster, in percent of a core",
             "ports-idle: PSS": "Memory (PSS) of the idle cluster",
-            "idle": "Memory (RSS) of an idle server",
+            "idle: RSS": "Memory (RSS) of an idle server",
             "server-start": "Time from start to the first reply",
             "set-always: cpu per op": "CPU per SET with `appendfsync always`",
             "tracking": "GET throughput with client tracking",
@@ -139,7 +116,6 @@ def render(published: Published, sections: str, page: str) -> dict[str, str]:
     files = {RESULTS: _report(published, sections)}
     # A metric records the value of the first peer only.
     valkey_runs = [run for run in published.runs if run.peers and run.peers[0].startswith(VALKEY)]
-    page = replace_block(PAGE, page, DJANGO, _django_table(valkey_runs))
     page = replace_block(PAGE, page, PORTS, _ports_table(valkey_runs))
     page = replace_block(PAGE, page, FLOOR, _floor_sentence(published.runs))
     for name, summary in SUMMARIES.items():
@@ -216,38 +192,39 @@ def _cpu_table(run: PublishedRun, found: Sequence[_Selected]) -> str:
 
 def _summary_table(found: Sequence[_Selected]) -> str:
     lines = [[label, _value(metric), _median(metric.ratio_to(VALKEY))] for label, _, metric in found]
-    table = markdown_table(["Case", "pycluster", "Ratio to Valkey"], lines, text_columns=1)
-    return f"{table}\n\n{_captions(found)}"
-
-
-def _django_table(runs: Sequence[PublishedRun]) -> str:
-    """Render one line for each backend, and the cost of a cached function's hit."""
-    lines, used = list[list[str]](), list[_Selected]()
-    for backend, label in DJANGO_ROWS.items():
-        keys = {f"{row}: {time_metric_name(backend)}": title for row, title in DJANGO_COLUMNS.items()}
-        used = list(_select(runs, keys))
-        lines.append([label, *(_median(metric.ratio_to(VALKEY)) for _, _, metric in used)])
-    if not used:
-        return "No results are published. Run `scripts/bench --only django` to measure them."
-    lines.insert(0, ["`RedisCache`, Valkey", *(_peer_value(metric) for _, _, metric in used)])
-    table = markdown_table(["Backend", *(title for title, _, _ in used)], lines, text_columns=1)
-    hits = list(_select(runs, CACHED_HIT))
-    sentences = (
-        f"{label} takes {_median(hit.value)} the client CPU time of a GET." for label, _, hit in hits
-    )
-    return "\n\n".join((table, *sentences, _captions([*used, *hits])))
+    return _captioned_table(["Case", "pycluster", "Ratio to Valkey"], lines, found)
 
 
 def _ports_table(runs: Sequence[PublishedRun]) -> str:
-    """Render one column for each kind of port. A cell is empty if its port was not measured."""
-    lines, used = list[list[str]](), list[_Selected]()
+    """Render Valkey's value and the ratio at each kind of port, and list the rows that are too noisy."""
+    lines, used, omitted = list[list[str]](), list[_Selected](), list[str]()
     for key, label in PORTS_ROWS.items():
-        if found := list(_select(runs, {port_metric_name(key, port): port for port in PORT_KINDS})):
-            cells = {port: _value_and_ratio(metric) for port, _, metric in found}
-            lines.append([label, _peer_value(found[0][2]), *(cells.get(port, "") for port in PORT_KINDS)])
-            used += found
+        found = list(_select(runs, {port_metric_name(key, port): port for port in PORT_KINDS}))
+        ratios = {port: ratio for port, _, metric in found if (ratio := metric.ratio_to(VALKEY))}
+        if any(ratio.high > SPREAD_MAX * ratio.low for ratio in ratios.values()):
+            omitted.append(label)
+        elif ratios:
+            cells = (format_estimate(ratios.get(port), is_ratio=True) for port in PORT_KINDS)
+            lines.append([label, _peer_value(found[0][2]), *cells])
+            used.append(found[0])
     headings = ["Measurement", "Valkey", *(port.capitalize() for port in PORT_KINDS)]
-    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{_captions(used)}"
+    table = _captioned_table(headings, lines, used)
+    if not omitted:
+        return table
+    return (
+        f"{table}\n\nA row is omitted as noise if a ratio's upper bound is more than {SPREAD_MAX} times its "
+        f"lower bound. The [complete results](../{RESULTS}#server-results) have the omitted rows: "
+        f"{'; '.join(omitted)}."
+    )
+
+
+def _captioned_table(headings: list[str], lines: list[list[str]], sources: Sequence[_Selected]) -> str:
+    """Render a table with one source per line. If it mixes versions, each line names its version."""
+    versions = [run.subject.rpartition(" ")[2] for _, run, _ in sources]
+    if len(set(versions)) > 1:
+        headings = [*headings, "Version"]
+        lines = [[*line, version] for line, version in zip(lines, versions, strict=True)]
+    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{_captions(sources)}"
 
 
 def _floor_sentence(runs: Sequence[PublishedRun]) -> str:
@@ -265,10 +242,6 @@ def _captions(found: Sequence[_Selected]) -> str:
 
 def _value(metric: PublishedMetric) -> str:
     return f"{format_number(metric.value.median)} {metric.unit}"
-
-
-def _value_and_ratio(metric: PublishedMetric) -> str:
-    return f"{_value(metric)} ({_median(metric.ratio_to(VALKEY))})"
 
 
 def _peer_value(metric: PublishedMetric) -> str:

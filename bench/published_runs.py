@@ -7,7 +7,6 @@ from typing import Any
 
 import attrs
 
-from pycluster.bench.definitions.django import DJANGO_BENCHMARKS
 from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.results import Comparison, RowResult
@@ -17,7 +16,7 @@ from pycluster.bench.results import Comparison, RowResult
 class PublishedMetric:
     """The subject's result for one metric, and its ratio to each peer that ran the benchmark.
 
-    ``peer_value`` is the first peer's own median. Only the ``django-*`` and ``ports-*`` rows have it.
+    ``peer_value`` is the first peer's own median. Only the ``ports-*`` rows have it.
     """
 
     name: str
@@ -69,7 +68,7 @@ def summarize(comparison: Comparison, peer_names: Mapping[str, str]) -> Publishe
 
     def summarize_row(row: RowResult) -> PublishedRow:
         shown = [each for each in row.figures if each.figure.floor is not None or each.figure.is_documented]
-        has_peer_value = row.work in (*DJANGO_BENCHMARKS, *PORTS_BENCHMARKS)
+        has_peer_value = row.work in PORTS_BENCHMARKS
         metrics = tuple(
             PublishedMetric(
                 name=each.figure.name,

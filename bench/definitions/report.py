@@ -5,7 +5,6 @@ They are in order of importance, so that a time budget omits the last ones.
 
 import attrs
 
-from pycluster.bench.definitions.django import DJANGO_BENCHMARKS
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.cluster import Failover
 from pycluster.bench.definitions.ports import PORTS_BENCHMARKS
@@ -43,8 +42,7 @@ def _stage(rows: str, *, rounds: int | None = None, products_max: int = 1) -> St
 
 
 SUMMARY_STAGES = (
-    Stage(rows=tuple(benchmark.name for benchmark in DJANGO_BENCHMARKS), rounds=6),
-    Stage(rows=tuple(benchmark.name for benchmark in PORTS_BENCHMARKS), rounds=6),
+    Stage(rows=tuple(benchmark.name for benchmark in PORTS_BENCHMARKS)),
     Stage(rows=HEADLINE_ROWS, rounds=6),
     _stage("memory-16-8 memory-32-100-expiry memory-50-1k", rounds=1),
     Stage(rows=("failover-kill", "failover-stop", "failover-handover"), rounds=1, faults=3),
@@ -52,7 +50,7 @@ SUMMARY_STAGES = (
     _stage("idle memory-hash memory-sorted-set memory-set memory-list", rounds=1),
     _stage("slot-move expiry-storm save-load", rounds=1),
 )
-"""The rows of the generated tables in docs/benchmarks.md, with few enough rounds to take 20 minutes."""
+"""The rows of the generated tables in docs/benchmarks.md, with few enough rounds to take 30 minutes."""
 
 REPORT_STAGES = (
     Stage(rows=HEADLINE_ROWS, rounds=12),

@@ -7,13 +7,14 @@ from typing import TypeAlias
 
 import attrs
 
+from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.definitions.kinds.django import ApplicationLoad, CachedHit
 from pycluster.bench.definitions.kinds.ports import PortsLoad
 from pycluster.bench.runners.cluster.ports import Deployment, ports_laps, running_deployment
 from pycluster.bench.runners.django.laps import cached_hit_lap, django_lap
 from pycluster.bench.runners.django.site import Site, running_site
 from pycluster.bench.runners.laps import Lap, run_laps
-from pycluster.bench.runners.setup import Measurements, Setup
+from pycluster.bench.runners.setup import Cores, Measurements, Setup
 from pycluster.bench.servers import ServerKind
 
 DeploymentLoad: TypeAlias = PortsLoad | ApplicationLoad
@@ -31,10 +32,12 @@ class SharedDeployments:
         self, benchmark: DeploymentLoad, setups: Sequence[Setup], count: int, turn: int
     ) -> list[list[Measurements]]:
         """Run ``count`` laps per deployment. Each lap has a lead-in, so there is no warm-up turn."""
+        is_ports_load = isinstance(benchmark, PortsLoad)
+        cores = setups[0].cores if is_ports_load else Cores(server=None, load=None)
         for kind in (setup.kind for setup in setups if setup.kind not in self._deployments):
-            running = running_deployment(kind, with_plain_port=isinstance(benchmark, PortsLoad))
+            running = running_deployment(kind, with_plain_port=is_ports_load, core=cores.server)
             self._deployments[kind] = self._stack.enter_context(running)
-        with contextlib.ExitStack() as row_stack:
+        with pinned_to_core(cores.load), contextlib.ExitStack() as row_stack:
             laps = [self._lap(benchmark, setup.kind, row_stack) for setup in setups]
             return run_laps(laps, count=count, first_turn=turn, warm_up_turns=0)
 

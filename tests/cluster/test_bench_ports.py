@@ -1,5 +1,7 @@
 """The cluster that the `ports-*` benchmarks measure."""
 
+import os
+
 import psutil
 
 from pycluster.bench.fill import fill
@@ -7,9 +9,11 @@ from pycluster.bench.runners.cluster.ports import running_deployment
 from pycluster.bench.servers import info, server_kind, wait_for
 
 
-def test_deployment_includes_every_process_and_counts_its_memory_once() -> None:
-    with running_deployment(server_kind("pycluster"), with_plain_port=True) as deployment:
+def test_deployment_pins_every_process_and_counts_its_memory_once() -> None:
+    core = max(os.sched_getaffinity(0))
+    with running_deployment(server_kind("pycluster"), with_plain_port=True, core=core) as deployment:
         processes = [psutil.Process(member.pid) for member in deployment.members]
+        assert all(process.cpu_affinity() == [core] for process in processes)
         sockets = [each for process in processes for each in process.net_connections()]
         listening = {each.laddr.port for each in sockets if each.status == psutil.CONN_LISTEN}
         assert listening >= {*deployment.ports.values(), *deployment.node_ports}

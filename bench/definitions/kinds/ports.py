@@ -16,7 +16,9 @@ def port_metric_name(name: str, port_kind: str) -> str:
 
 @attrs.frozen(kw_only=True)
 class PortsLoad(Benchmark):
-    """A load at each kind of port of the README's cluster. The peer has one replica, and nothing is pinned.
+    """A load at each kind of port of the README's cluster. The peer has one replica.
+
+    All server processes share one core, and the client has another.
 
     Attributes:
         client: The load generator, or a Python client that reads one key: redis-py, or a raw socket that
@@ -26,7 +28,7 @@ class PortsLoad(Benchmark):
 
     extra: bool = True
     laps: int = 1
-    rounds: int = 6
+    rounds: int = 15
     client: Literal["loadgen", "redis-py", "reconnecting"] = "loadgen"
     rate: float | None = None
     connections: int = 1

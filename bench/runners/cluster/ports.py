@@ -1,4 +1,4 @@
-"""Runners for the README's cluster at each kind of port. No process is pinned to a core."""
+"""Runners for the README's cluster at each kind of port."""
 
 import contextlib
 import time
@@ -41,8 +41,8 @@ from pycluster.bench.wire import Connection, encode, execute
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 SHARDED_NODES, NODES_PER_PORT = 6, 2
-LEAD_IN_S = 0.5
-"""Unmeasured load before each lap, during which the scheduler and the proxy adapt to the load."""
+LEAD_IN_S = 0.25
+"""Unmeasured load before each lap, during which the proxy moves busy clients to shared links."""
 LAG_MAX_S = 60.0
 """A high limit, so that an overloaded server shows a lower throughput instead of skipped operations."""
 STARTUP_S = 5.0
@@ -92,13 +92,16 @@ class Deployment:
 
 
 def running_deployment(
-    kind: ServerKind, *, with_plain_port: bool = False
+    kind: ServerKind, *, with_plain_port: bool = False, core: int | None = None
 ) -> contextlib.AbstractContextManager[Deployment]:
     """Run the README's cluster with default settings, or a peer with one replica.
 
     A plain port adds two nodes to the cluster, which would distort its memory and its idle cost.
+    All processes are pinned to ``core``, unless it is None.
     """
-    return _running_cluster(kind, with_plain_port) if kind.name == "pycluster" else _running_peer(kind)
+    if kind.name == "pycluster":
+        return _running_cluster(kind, with_plain_port, core)
+    return _running_peer(kind, core)
 
 
 @contextlib.contextmanager
@@ -219,7 +222,7 @@ def _key_count(port: int) -> int:
 
 
 @contextlib.contextmanager
-def _running_cluster(kind: ServerKind, with_plain_port: bool) -> Iterator[Deployment]:
+def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) -> Iterator[Deployment]:
     options = {"Redis port": "--redis-port", "cache port": "--cache-port"}
     nodes = SHARDED_NODES + NODES_PER_PORT
     if with_plain_port:
@@ -237,7 +240,7 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool) -> Iterator[Deploy
         links = [info(port, "replication").get("master_link_status") for port in node_ports]
         return links.count("up") == nodes // 2
 
-    with running_process("the cluster", argv, is_ready, core=None) as supervisor_pid:
+    with running_process("the cluster", argv, is_ready, core=core) as supervisor_pid:
         pids = {
             supervisor_pid,
             *(each.pid for each in psutil.Process(supervisor_pid).children(recursive=True)),
@@ -255,11 +258,11 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool) -> Iterator[Deploy
 
 
 @contextlib.contextmanager
-def _running_peer(kind: ServerKind) -> Iterator[Deployment]:
+def _running_peer(kind: ServerKind, core: int | None) -> Iterator[Deployment]:
     options = (*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
     with (
-        running_server(kind, core=None, options=options) as primary,
-        running_server(kind, core=None) as replica,
+        running_server(kind, core=core, options=options) as primary,
+        running_server(kind, core=core) as replica,
     ):
         start_replication(replica.port, primary.port)
         yield Deployment(

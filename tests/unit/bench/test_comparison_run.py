@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from pycluster.bench import results_file, servers
+from pycluster.bench import publish, results_file, servers
 from pycluster.bench.compare import main
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.report import HEADLINE_ROWS
@@ -79,6 +79,18 @@ def test_failing_row_does_not_affect_the_rest_of_its_batch(runs: FakeRuns) -> No
     assert runs.saved_rounds() == {"hset-p16": 2, "zadd-p16": 2}
     assert "ZeroDivisionError" in result.output
     assert result.output.endswith("rows that failed: sadd-p16\n")
+
+
+def test_publish_option_publishes_only_a_successful_run(
+    runs: FakeRuns, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls: list[dict[str, object]] = []
+    monkeypatch.setattr(publish.main, "callback", lambda **arguments: calls.append(arguments))
+    assert runs.invoke(*THREE_ROWS, "--publish").exit_code == 0
+    assert runs.invoke(*THREE_ROWS, "--publish", "--quick").exit_code == 2
+    runs.faults["sadd-p16"] = lambda: 1 / 0
+    assert runs.invoke(*THREE_ROWS, "--publish").exit_code == 1
+    assert calls == [{"paths": (runs.path,), "root": servers.REPOSITORY_ROOT}]
 
 
 def test_failed_save_is_not_reported_as_a_failed_row(runs: FakeRuns) -> None:

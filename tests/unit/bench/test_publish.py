@@ -97,12 +97,26 @@ def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_pa
     page = (tmp_path / PAGE).read_text()
     # `scripts/bench django` generates the tables before this marker.
     page = page.partition("<!-- end: django-methods -->")[2]
-    assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 2
-    assert f"| CPU per GET, one client | 2.00 us |{' 1.00 us (0.50x) |' * 4}\n" in page
-    assert f"| pylibmc, memcached |{' 0.50x |' * 5}\n" in page
-    assert f"| `RedisCache`, Valkey |{' 2.00 us |' * 5}\n" in page
-    assert "A `@cached` hit takes 1.00x" in page
+    assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 1
+    assert f"| CPU per GET, one client | 2.00 us |{' 0.50x (0.50 to 0.50) |' * 4}\n" in page
+    assert "omitted as noise" not in page
+    assert "| Version |" not in page
     assert "| Floor |" not in result.output
+
+
+@pytest.mark.parametrize(("highest_cost", "is_shown"), [(2.0, True), (2.1, False)])
+def test_ports_table_omits_a_row_with_one_noisy_ratio(
+    tmp_path: Path, highest_cost: float, is_shown: bool
+) -> None:
+    work = next(each for each in BENCHMARKS if each.name == "ports-connect")
+    laps = [{each.name: 1.0 for each in work.figures}] * 6
+    row = build_row_result(work, [laps[0] | {"cpu per op, cache port": highest_cost}, *laps[1:]], laps)
+    path = save_run(tmp_path / "run.json", (), rows=(row,), further_peers=(), subject="pycluster 99.0")
+    assert run_publish(tmp_path, path).exit_code == 0
+    table, _, note = (tmp_path / PAGE).read_text().partition("omitted as noise")
+    assert ("| 1.00x (1.00 to 1.00) | 99.0 |" in table) == is_shown
+    assert ("CPU to connect, GET and close" in note) != is_shown
+    assert "| `ports-connect` |" in (tmp_path / RESULTS).read_text()
 
 
 def test_rows_that_a_run_lacks_stay_under_their_own_machine(tmp_path: Path) -> None:
