@@ -62,7 +62,7 @@ build() {
     local -A parts=([dev]="test dependencies" [loadgen]="the load generator")
     # Invalidate the stamp until the build finishes, but keep the extra that the environment was built with.
     [[ ! -e "$venv/pycluster.stamp" ]] || echo "$extra" >"$venv/pycluster.stamp"
-    echo "pycluster: building${extra:+ (with ${parts[$extra]})}; the first build takes about nine minutes on two cores" >&2
+    echo "pycluster: building${extra:+ (with ${parts[$extra]})}; the first build takes several minutes" >&2
     logged install "$extra"
     printf '%s\n%s\n' "$extra" "$state" >"$venv/pycluster.stamp"
     echo "pycluster: built in $((SECONDS - started)) s" >&2
