@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from support.accelerator import implementation  # noqa: F401
 from support.ports import use_worker_port_range
-from support.sampling import unsampled
+from support.sampling import SEED, repeat_command, unsampled
 from support.tiers import RUN_ALL, tier_of, tiers_in
 
 # Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
@@ -61,12 +61,21 @@ def pytest_configure(config: pytest.Config) -> None:
         "markers", "without(*parts, reason): omits `tls`, `password` or `user` from a multi-host test's setup"
     )
     config.addinivalue_line(
-        "markers", "sample(cases=N or share=P): only a seeded sample runs without `scripts/test --all`"
+        "markers", "sample(cases=N, group=None): only a seeded sample runs without `scripts/test --all`"
     )
 
 
 def pytest_report_header(config: pytest.Config) -> str:
-    return f"tier: {config.option.tier} (--tier selects 1, 2 or both)"
+    return f"tier: {config.option.tier} (--tier selects 1, 2 or both), sample seed: {SEED}"
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print the command that repeats each failed test."""
+    reports = [*terminalreporter.stats.get("failed", ()), *terminalreporter.stats.get("error", ())]
+    if reports:
+        terminalreporter.section("commands that repeat the failures")
+    for node_id in sorted({report.nodeid for report in reports}):
+        terminalreporter.line(repeat_command(node_id))
 
 
 class Folder(pytest.Package):

@@ -36,12 +36,10 @@ JOBS_COUNT = 100
 EVICTED_SHARE_MAX = 0.05
 """A full node evicts a few keys whenever its buffers grow. A lost shard is a far larger share."""
 
-SAMPLE_SHARE = 1 / 10
-
 
 def sampled(test: Test) -> Test:
     """Give a runbook a long timeout, and run it in CI only if it is in the seeded sample."""
-    marked: Test = pytest.mark.sample(share=SAMPLE_SHARE)(pytest.mark.timeout(900)(test))
+    marked: Test = pytest.mark.sample(cases=2, group="runbooks")(pytest.mark.timeout(900)(test))
     return marked
 
 

@@ -34,7 +34,7 @@ from pycluster.supervisor.processes.process import kill_all
 SILENT, FIREWALL, RECOVER = "not responding", "firewall", "recover --lost"
 
 pytestmark = pytest.mark.timeout(600)
-row = pytest.mark.sample(share=1 / 10)
+row = pytest.mark.sample(cases=3, group="diagnoses")
 
 
 def run_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:

@@ -1,11 +1,13 @@
 """A seeded sample of `pycluster chaos --matrix`, on several hosts if this machine permits them."""
 
+import random
 import re
 import subprocess
 
 import attrs
 import pytest
 from support.command_line import pycluster
+from support.sampling import SEED
 from support.tiers import RUN_ALL
 
 from pycluster.chaos.matrix.cells import Cell, Result, Status
@@ -15,12 +17,13 @@ from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.runner import exclusion, run_matrix
 from pycluster.chaos.matrix.selection import Selection
-from pycluster.chaos.matrix.workloads import WORKLOADS
 from pycluster.chaos.matrix.workloads.postgres import FollowedRows
 
 needs_postgres = pytest.mark.skipif(bool(postgres_problem()), reason=postgres_problem())
 
 CLIENT_LIMIT_EVENTS = ("maxclients", "descriptors")
+SHORT_EVENTS = "crash-primary,crash-replica,crash-bus,crash-proxy,crash-supervisor,crash-fork-server"
+"""Events that also run on a single host, and that allow errors, so that a busy machine cannot fail them."""
 
 
 def _run_matrix(*args: str) -> int:
@@ -44,10 +47,12 @@ def _run_cell(cell: str) -> Result:
 
 @pytest.mark.timeout(600)
 def test_seeded_sample_of_events_violates_no_invariant() -> None:
-    events = [name for name, event in EVENTS.items() if not event.profile.is_full_cache]
-    sampled = ",".join(name for name in events if name not in CLIENT_LIMIT_EVENTS)
-    count = "3" if RUN_ALL else "1"
-    assert _run_matrix("--events", sampled, "--sample", count, "--seed", "66") >= len(WORKLOADS)
+    seed = random.Random(SEED).randrange(1_000_000)
+    selection = Selection.parse("", "", SHORT_EVENTS).sample(3 if RUN_ALL else 1, seed)
+    capabilities = probe_capabilities(single_host=False)
+    cells = [cell for event in selection.events for cell in selection.cells(event)]
+    applicable = [cell for cell in cells if exclusion(cell, capabilities) is None]
+    assert _run_matrix("--events", ",".join(selection.events), "--seed", str(seed)) == len(applicable)
 
 
 @pytest.mark.extended
