@@ -14,6 +14,52 @@ permissions:
   contents: read
 
 jobs:
+  stages:
+    name: List the stages of the release check
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: scripts/check-release --list | jq -Rnr '"names=\([inputs])"' >>"$GITHUB_OUTPUT"
+
+  # One job per stage, because GitHub stops a job after six hours. The jobs use the system's Python, which some tests run as
+  # another user.
+  check:
+    name: Check ${{ matrix.stage }}
+    needs: stages
+    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.stages.outputs.names) }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade stage builds the previous release.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/rust
+      - name: Install the programs that the runner lacks
+        run: |
+          sudo apt-get update
+          grep -vxE 'chromium|default-jdk-headless|golang-go|maven|npm' scripts/lib/release-packages.txt |
+            sudo xargs apt-get install --yes --no-install-recommends
+      - name: Let other users read the checkout
+        run: chmod o+x "$HOME"
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" scripts/check-release ${{ matrix.stage }}
+        timeout-minutes: 340
+      - if: ${{ !cancelled() }}
+        run: sudo chown -R "$USER" build/release-check
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: check-${{ matrix.stage }}
+          path: build/release-check
+
   build:
     name: Build ${{ matrix.name }}
     runs-on: ubuntu-24.04
@@ -63,7 +109,7 @@ jobs:
 
   publish:
     name: Publish on PyPI
-    needs: try
+    needs: [check, try]
     if: startsWith(github.ref, 'refs/tags/v')
     runs-on: ubuntu-24.04
     environment: pypi

@@ -32,9 +32,11 @@ def main() -> int:
         only=options.only,
         is_auto_placement=options.auto_placement,
     )
-    violations = 0
-    for number in range(options.runs):
-        seeded_plan = attrs.evolve(plan, seed=plan.seed + number)
+    runs = violations = 0
+    deadline = time.monotonic() + options.seconds
+    while runs < options.runs or time.monotonic() < deadline:
+        seeded_plan = attrs.evolve(plan, seed=plan.seed + runs)
+        runs += 1
         cpu_start = time.process_time()
         try:
             run = run_plan(seeded_plan)
@@ -50,8 +52,8 @@ def main() -> int:
             f"{seeded_plan.command}\n    {run.summary()}, {time.process_time() - cpu_start:.1f} s of CPU",
             flush=True,
         )
-    if options.runs > 1:
-        print(f"{violations} of {options.runs} runs violated an invariant")
+    if runs > 1:
+        print(f"{violations} of {runs} runs violated an invariant")
     return 1 if violations else 0
 
 
@@ -74,6 +76,9 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--seed", type=_non_negative_int, help="seed of the run (default: random)")
     parser.add_argument(
         "--runs", type=_non_negative_int, default=1, help="number of runs, with consecutive seeds"
+    )
+    parser.add_argument(
+        "--seconds", type=_non_negative_int, default=0, help="start further runs until this time has passed"
     )
     parser.add_argument("--hosts", type=_non_negative_int, default=3)
     parser.add_argument("--nodes", type=_non_negative_int, default=6)

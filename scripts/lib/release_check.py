@@ -1,0 +1,124 @@
+"""Runs the stages of `scripts/check-release` in the current directory, and records their results.
+
+Usage: python release_check.py STAGE_PROGRAM [--list | --status] [STAGE ...]
+"""
+
+import argparse
+import json
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Final, NamedTuple
+
+RESULTS: Final = Path("build/release-check")
+LOG_LINES_SHOWN: Final = 40
+SKIP_LINE: Final = re.compile(r"\s*([\w-]+: )?skipped\b", re.IGNORECASE)
+"""Matches the line with which pytest, the matrix or a script reports a skip."""
+NOT_APPLICABLE: Final = (
+    # The test of a refused upgrade applies only to an incompatible release.
+    ": nodes of the old version can be upgraded online",
+    # This syntax exists only in Python 3.14 and later.
+    ": requires template strings",
+)
+"""The only reasons for which a stage may skip a test and still pass."""
+
+
+class Record(NamedTuple):
+    """The latest run of a stage."""
+
+    commit: str = ""
+    result: str = "not run"
+    duration_s: int = 0
+
+    def has_passed(self, commit: str) -> bool:
+        """Return whether the stage has passed on `commit`."""
+        return (self.commit, self.result) == (commit, "passed")
+
+
+def main(program: str, args: list[str]) -> int:
+    """Run or report the selected stages. Return 0 only if all have passed on the current commit."""
+    known = _output(program, "--list").split()
+    parser = argparse.ArgumentParser(prog="scripts/check-release")
+    parser.add_argument("--list", action="store_true")
+    parser.add_argument("--status", action="store_true")
+    parser.add_argument("stages", nargs="*")
+    options = parser.parse_args(args)
+    if unknown := [each for each in options.stages if each not in known]:
+        parser.error(f"unknown stage {', '.join(unknown)}; choose from {', '.join(known)}")
+    if options.list:
+        print("\n".join(known))
+        return 0
+    stages = options.stages or known
+    for stage in () if options.status else stages:
+        if (commit := _current_commit()).endswith("-dirty"):
+            print("the checkout has uncommitted changes; commit or remove the files that `git status` lists")
+            break
+        if options.stages or not _load(stage).has_passed(commit):
+            _run(program, stage, commit)
+    return _report(stages, _current_commit())
+
+
+def _run(program: str, stage: str, commit: str) -> None:
+    log, begin = RESULTS / f"{stage}.log", time.monotonic()
+    print(f"=== {stage} (output in {log})")
+    _save(stage, Record(commit, "unfinished"))
+    # A pipe would stay open for as long as any process that a failed stage leaves behind.
+    with log.open("wb") as file:
+        status = subprocess.call([program, stage], stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+    lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
+    skips = [line for line in lines if SKIP_LINE.match(line) and not line.endswith(NOT_APPLICABLE)]
+    if status:
+        result = "failed"
+    elif skips:
+        result = "skipped"
+    elif _current_commit() != commit:
+        result = "invalid, because the checkout changed during the stage"
+    else:
+        result = "passed"
+    _save(stage, Record(commit, result, round(time.monotonic() - begin)))
+    print(*(lines[-LOG_LINES_SHOWN:] if status else skips), f"{stage}: {result}", sep="\n")
+
+
+def _report(stages: list[str], commit: str) -> int:
+    print("=== summary")
+    records = {stage: _load(stage) for stage in stages}
+    for stage, record in records.items():
+        note = "" if record.commit in ("", commit) else " (outdated)"
+        print(f"{stage:12} {record.commit:12} {record.duration_s:6} s  {record.result}{note}")
+    missing = [stage for stage, record in records.items() if not record.has_passed(commit)]
+    print(f"{'NOT PASSED' if missing else 'passed'} on {commit}: {' '.join(missing or stages)}")
+    return 1 if missing else 0
+
+
+def _current_commit() -> str:
+    """Return HEAD's hash, with the suffix `-dirty` if any file is changed or untracked."""
+    # Without the first option, root would become the owner of another user's index.
+    changes = _output("git", "--no-optional-locks", "status", "--porcelain", "--untracked-files=normal")
+    return _output("git", "rev-parse", "HEAD")[:12] + ("-dirty" if changes else "")
+
+
+def _load(stage: str) -> Record:
+    path = RESULTS / f"{stage}.json"
+    return Record(**json.loads(path.read_text())) if path.exists() else Record()
+
+
+def _save(stage: str, record: Record) -> None:
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    temporary = RESULTS / f"{stage}.tmp"
+    temporary.write_text(json.dumps(record._asdict()) + "\n")
+    temporary.replace(RESULTS / f"{stage}.json")
+
+
+def _output(*argv: str) -> str:
+    return subprocess.check_output(argv, text=True)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main(sys.argv[1], sys.argv[2:]))
+    except (OSError, subprocess.CalledProcessError) as exc:
+        sys.exit(f"pycluster: the release check cannot run: {exc}")
+    except KeyboardInterrupt:
+        sys.exit("pycluster: interrupted; run scripts/check-release again to resume")
