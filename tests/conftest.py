@@ -69,7 +69,7 @@ def pytest_report_header(config: pytest.Config) -> str:
     return f"tier: {config.option.tier} (--tier selects 1, 2 or both), sample seed: {SEED}"
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
     """Print the command that repeats each failed test."""
     reports = [*terminalreporter.stats.get("failed", ()), *terminalreporter.stats.get("error", ())]
     if reports:

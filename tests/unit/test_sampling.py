@@ -29,7 +29,7 @@ def test_each_function_keeps_the_same_cases_in_any_order():
 
 
 def test_group_has_a_fixed_size_and_seeds_reach_all_its_tests(monkeypatch):
-    names, reached = {f"test_{number}" for number in range(10)}, set()
+    names, reached = {f"test_{number}" for number in range(10)}, set[str]()
     for seed in range(50):
         monkeypatch.setattr(sampling, "SEED", str(seed))
         kept = names - _left_out(names, cases=2, group="runbooks")
