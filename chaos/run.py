@@ -55,6 +55,7 @@ class RunOptions:
         clients: Number of clients that read and write.
         keys: Number of keys that the clients use in acknowledged mode.
         acknowledged: Whether the cluster guarantees that no acknowledged write is lost.
+        is_planned: Whether all faults are planned steps, which must lose no write in either mode.
         exactly_once: Whether to add the clients of :class:`ExactlyOnceWorkload`.
         proxy: Whether the clients use the proxy ports and never retry.
         namespaces: Network namespaces, assigned to the clients round-robin. Defaults to the current one.
@@ -66,6 +67,7 @@ class RunOptions:
     clients: int
     keys: int
     acknowledged: bool
+    is_planned: bool = False
     exactly_once: bool = False
     proxy: bool = False
     namespaces: Sequence[NamespaceContext] = (nullcontext,)
@@ -91,7 +93,9 @@ def run(
 
     Raises:
         RecoveryTimeoutError: The cluster did not recover.
+        SkippedError: The scenario, or every kind of fault, cannot run on this cluster.
     """
+    direct = direct if plan.acknowledged else None
     workload = Workload(
         connect,
         clients=plan.clients,
@@ -125,7 +129,7 @@ def run(
         workload.histories(),
         final_values,
         workload.records,
-        [event.at for event in faults.events if event.is_fault],
+        [event.at for event in faults.events if event.is_fault and not plan.is_planned],
         acknowledged=plan.acknowledged,
         transactions=transactions,
     )
@@ -142,6 +146,7 @@ def run(
 
 def _inject_random_faults(plan: RunOptions, faults: FaultInjector, actions: Actions, *, until: float) -> None:
     rng = random.Random(plan.seed)
+    skipped: set[str] = set()
     while time.monotonic() < until:
         kind = rng.choice(plan.kinds)
         try:
@@ -150,6 +155,9 @@ def _inject_random_faults(plan: RunOptions, faults: FaultInjector, actions: Acti
             else:
                 faults.inject(kind)
         except SkippedError as exc:
+            skipped.add(kind)
+            if skipped.issuperset(plan.kinds) and not any(event.is_fault for event in faults.events):
+                raise
             faults.record(f"{kind} is skipped: {exc}", is_fault=False)
         faults.wait_until_healthy()
         time.sleep(rng.uniform(0, FAULT_INTERVAL_MAX_S))

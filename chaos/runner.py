@@ -21,7 +21,7 @@ from pycluster.chaos.partitions import PartitionContext
 from pycluster.chaos.plain_port_scenario import PLAIN_PORT
 from pycluster.chaos.proxy_clients import proxy_client_factory
 from pycluster.chaos.run import Actions, Outcome, RunOptions, run
-from pycluster.chaos.scenarios import ScenarioContext, SkippedError
+from pycluster.chaos.scenarios import ScenarioContext
 from pycluster.chaos.stale_reads import ProbeContext
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.topology import Topology
@@ -63,14 +63,14 @@ def run_on_one_host(
     host = Target.from_bind(config.host, config.port).host
     connect = client_factory([(host, node.port) for node in config.sharded_nodes], **client_options(config))
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
-    plan = _drop_probes_if_eventual(plan, scenario)
+    plan = _adapt_to_consistency(plan, scenario)
     faults = ProcessFaults(directory, connect, plan.seed, on_event)
     context = ScenarioContext(directory=directory, config=config, faults=faults, connect=connect)
     actions = _bind(scenarios.SCENARIOS, context)
     topology = Topology([directory])
     if plan.proxy:
         connect = proxy_client_factory(topology.sharded_proxy_endpoints())
-    if not plan.acknowledged:
+    if not plan.acknowledged and not plan.is_planned:
         return run(plan, scenario, faults, connect, actions)
     probe_context = ProbeContext(
         topology=topology,
@@ -91,7 +91,7 @@ def run_on_hosts(
         SupervisorError: Hosts cannot be created on this machine, or the cluster failed to start.
         RecoveryTimeoutError, UnexpectedBehaviorError: The cluster did not behave as expected.
     """
-    plan = _drop_probes_if_eventual(plan, scenario)
+    plan = _adapt_to_consistency(plan, scenario)
     options = [*SECURITY_OPTIONS, "--consistency", "acknowledged" if plan.acknowledged else "eventual"]
     if plan.acknowledged and (scenario is None or scenario in HOST_PROBE_SCENARIOS):
         options += ["--plain-port", str(PLAIN_PORT), "--memcached-port", f"{MEMCACHED_PORT}={PLAIN_PORT}/0"]
@@ -111,7 +111,7 @@ def run_on_hosts(
         topology = Topology([host.directory for host in cluster.hosts])
         if plan.proxy:
             connect = proxy_client_factory(topology.sharded_proxy_endpoints(), access)
-        if not plan.acknowledged:
+        if not plan.acknowledged and not plan.is_planned:
             return run(plan, scenario, faults, connect, actions)
         probe_context = PartitionContext(
             topology=topology,
@@ -124,16 +124,21 @@ def run_on_hosts(
         return run(plan, scenario, faults, connect, {**actions, **probes}, probe_context.workload)
 
 
-def _drop_probes_if_eventual(plan: RunOptions, scenario: str | None) -> RunOptions:
-    """Remove the probes from a plan for eventual mode, which does not guarantee linearizability."""
+def _adapt_to_consistency(plan: RunOptions, scenario: str | None) -> RunOptions:
+    """Remove the probes from a plan for eventual mode, which does not guarantee linearizability.
+
+    The stale-read scenarios still run, because their planned steps must lose no write.
+    """
     if plan.acknowledged:
         return plan
     if plan.exactly_once:
         raise InputError(
             "--exactly-once needs --consistency acknowledged, because other modes can lose writes"
         )
+    if scenario in stale_reads.SCENARIOS:
+        return attrs.evolve(plan, is_planned=True)
     if scenario in HOST_PROBE_SCENARIOS:
-        raise SkippedError(f"{scenario} needs --consistency acknowledged")
+        raise InputError(f"{scenario} needs --consistency acknowledged")
     kinds = [kind for kind in plan.kinds if kind not in HOST_PROBE_FAULTS]
     if not kinds and scenario is None:
         raise InputError(f"--faults {','.join(plan.kinds)} needs --consistency acknowledged")

@@ -130,7 +130,7 @@ def disk_full(context: ScenarioContext) -> None:
     path = context.directory.path
     fs_stats = os.statvfs(path)
     if fs_stats.f_frsize * fs_stats.f_blocks > DISK_BYTES_MAX:
-        raise SkippedError(f"{path} is not on a small, dedicated file system")
+        raise SkippedError(f"{path} is not on a small, dedicated file system (at most 1 GiB)")
     filler = path / "chaos.filler"
     try:
         fill_disk(filler)
@@ -150,7 +150,9 @@ def disk_slow(context: ScenarioContext) -> None:
 
 def everything_at_once(context: ScenarioContext) -> None:
     """Kill the bus, a primary and a replica simultaneously, and pause another primary."""
-    first, second, *_others = context.primaries()
+    if len(primaries := context.primaries()) < 2:
+        raise SkippedError("it needs two shards")
+    first, second, *_others = primaries
     replica = next(
         (n for n in context.faults.cluster_report().nodes if n.role == "replica" and n.primary != first.name),
         None,

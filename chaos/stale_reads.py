@@ -19,7 +19,7 @@ from pycluster.chaos.history import Transaction
 from pycluster.chaos.planned_steps import StepResult
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedBehaviorError
 from pycluster.chaos.timeline import FaultInjector
-from pycluster.chaos.topology import Topology
+from pycluster.chaos.topology import Endpoint, Topology
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.polling import poll
@@ -51,16 +51,19 @@ class ProbeContext:
     rng: random.Random
 
     def replicated_shards(self, *, plain: bool | None = None) -> list[ShardRecord]:
-        """Return the local shards that have an in-sync replica, optionally only those with or without a plain
-        port.
-        """
-        shards = self.topology.local_shards()
-        return [each for each in shards if each.in_sync_set and plain in (None, bool(each.plain_port))]
+        """Return the local shards that have a replica, optionally only those with or without a plain port."""
+        members = self.topology.cluster_map.members_by_shard
+        shards = (each for each in self.topology.local_shards() if plain in (None, bool(each.plain_port)))
+        return [each for each in shards if len(members[each.shard_id]) > 1]
 
     def choose_shard(self, *, plain: bool | None = None) -> ShardRecord:
-        """Pick one of :meth:`shards` at random. Raises `SkippedError` if there is none."""
-        if shards := self.replicated_shards(plain=plain):
-            return self.rng.choice(shards)
+        """Pick one of `replicated_shards` with an in-sync replica. Raises `SkippedError` if there is none."""
+        # A replica joins the in-sync set shortly after the cluster is reported as healthy.
+        for _ in poll(RECOVERY_TIMEOUT_S):
+            if not (shards := self.replicated_shards(plain=plain)):
+                break
+            if in_sync := [each for each in shards if each.in_sync_set]:
+                return self.rng.choice(in_sync)
         raise SkippedError("no suitable primary with an in-sync replica runs on this machine")
 
     def choose_other_shard(self, shard: ShardRecord) -> ShardRecord:
@@ -83,7 +86,10 @@ def write_initial_value(client: DirectClient, keys: Keys) -> None:
 
 def slow_switchover(context: ProbeContext, *, plain: bool | None = None) -> None:
     """Replace a slow primary by ``CLUSTER FAILOVER``, or by a restart if it is behind a plain port."""
-    shard = context.choose_shard(plain=plain)
+    _replace_slow_primary(context, context.choose_shard(plain=plain))
+
+
+def _replace_slow_primary(context: ProbeContext, shard: ShardRecord) -> None:
     replicas = [replica.node_id for replica in shard.in_sync_set]
     if shard.plain_port:
         step = partial(planned_steps.restart, context.topology, shard.primary_id)
@@ -104,13 +110,15 @@ def slow_slot_move(context: ProbeContext) -> None:
 
 
 def stale_read_after_switchover(context: ProbeContext) -> None:
-    """Probe repeated failovers, and a restart behind a plain port if there is one."""
+    """Probe repeated failovers, and a restart behind a plain port or Redis port if there is one."""
     for _ in range(FAILOVER_ROUNDS):
         context.timeline.wait_until_healthy()
         slow_switchover(context, plain=False)
     if context.replicated_shards(plain=True):
         context.timeline.wait_until_healthy()
-        slow_switchover(context, plain=True)
+        # The workload has already reported a port that it cannot check.
+        if _reader_endpoints(context, shard := context.choose_shard(plain=True)):
+            _replace_slow_primary(context, shard)
 
 
 def stale_read_after_slot_move(context: ProbeContext) -> None:
@@ -141,11 +149,10 @@ def _read_after_step(
     """
     topology, workload = context.topology, context.workload
     process = topology.process(shard.primary_id)
-    # New primaries are reached on their own ports, where clients use database 0.
-    endpoints = [each for each in topology.primary_endpoints(shard) if each in workload.endpoints]
-    endpoints = [each for each in endpoints if not each.database]
-    if process is None or not endpoints:
-        raise SkippedError(f"the primary {topology.node_name(shard.primary_id)} cannot be probed")
+    if not (endpoints := _reader_endpoints(context, shard)):
+        raise SkippedError(f"port {shard.plain_port} requires a login")
+    if process is None:
+        raise SkippedError(f"the primary {topology.node_name(shard.primary_id)} is not running")
     with ExitStack() as stack, ThreadPoolExecutor(1 + len(endpoints)) as threads:
         readers = [stack.enter_context(closing(workload.new_client(each))) for each in endpoints]
         writers = [
@@ -160,6 +167,7 @@ def _read_after_step(
         result = threads.submit(step)
         deadline = time.monotonic() + SLOWDOWN_DURATION_S_MAX
         reads: list[Future[Transaction | None]] = []
+        write: Transaction | None = None
         running_s = RUNNING_S
         while not reads and time.monotonic() < deadline:
             if result.done() and not result.result().is_ok:
@@ -168,10 +176,24 @@ def _read_after_step(
             running_s *= BURST_GROWTH_FACTOR
             with paused(process):
                 time.sleep(STOPPED_S)
-                if any(writer.set(keys) for writer in writers):
+                if write := next(filter(None, (writer.set(keys) for writer in writers)), None):
                     reads = [threads.submit(reader.get, keys) for reader in readers]
                     time.sleep(SEND_WAIT_S)
-        for read in reads:
-            read.result()
-        outcome = "read at the old primary" if reads else "no new primary acknowledged a write"
+        outcome = _describe_reads(write, [read.result() for read in reads])
         context.timeline.record(f"{result.result()}; {outcome}", is_fault=False)
+
+
+def _reader_endpoints(context: ProbeContext, shard: ShardRecord) -> list[Endpoint]:
+    """Return the ports at which a probe reads from the shard's primary."""
+    # New primaries are reached on their own ports, where clients use database 0.
+    usable = [each for each in context.workload.endpoints if not each.database]
+    direct = [each for each in context.topology.primary_endpoints(shard) if each in usable]
+    # Only the proxy serves a Redis port. The node's own port would allow stale reads once it is a replica.
+    return direct or [each for each in usable if each.plain_port == shard.plain_port]
+
+
+def _describe_reads(write: Transaction | None, reads: Sequence[Transaction | None]) -> str:
+    if write is None:
+        return "no new primary acknowledged a write"
+    is_stale = any(read is not None and read.reads != write.writes for read in reads)
+    return f"{'stale' if is_stale else 'no stale'} read after the new primary's write"

@@ -193,8 +193,7 @@ def chaos(
         else:
             outcome = run_on_one_host(path, plan, scenario, print_event)
     except SkippedError as exc:
-        click.echo(f"skipped: {exc}")
-        return
+        raise SupervisorError(f"{scenario or ','.join(plan.kinds)} cannot run: {exc}") from exc
     except (RecoveryTimeoutError, UnexpectedBehaviorError) as exc:
         raise SupervisorError(f"{exc} (seed {plan.seed})") from exc
     summary = describe_verdict(outcome.verdict)
@@ -222,6 +221,8 @@ def chaos(
             f"the linearizability check reached its time or memory limit (seed {plan.seed}); "
             "use fewer --clients, more --keys or fewer --seconds"
         )
+    if scenario in stale_reads.SCENARIOS and outcome.verdict.not_linearizable is None:
+        click.echo("passed: no write was lost; stale reads are violations only in acknowledged mode")
 
 
 def _check_matrix_options(context: click.Context, *, matrix: bool) -> None:

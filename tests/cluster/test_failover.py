@@ -336,6 +336,24 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     assert "no supervisor is running" in command_line.run("chaos").stderr
 
 
+@pytest.mark.extended("test_short_chaos_run_violates_no_guarantee")
+@pytest.mark.parametrize(
+    ("mode", "verdict"),
+    [("eventual", "passed: no write was lost"), ("acknowledged", ", 0 histories are not linearizable")],
+    ids=["eventual", "acknowledged"],
+)
+def test_chaos_scenario_gives_a_verdict_or_fails(command_line: CommandLine, mode: str, verdict: str) -> None:
+    port = find_free_port_range(7)
+    options = ("--consistency", mode, "--redis-port", str(port + 6))
+    command_line.succeed("up", "--detach", "--nodes", "3", "--replicas", "2", "--port", str(port), *options)
+    output = command_line.succeed("chaos", "--scenario", "stale_read_after_switchover", "--clients", "1")
+    assert "restart of" in output
+    assert verdict in output
+    for scenario in ("stale_read_after_slot_move", "everything_at_once"):
+        refused = command_line.run("chaos", "--scenario", scenario)
+        assert (refused.returncode, "needs two shards" in refused.stderr) == (1, True), refused.stderr
+
+
 def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_line: CommandLine) -> None:
     port = find_free_port_range(8)
     options = ("--consistency", "acknowledged", "--ack-timeout", "8000", "--save", "")
