@@ -16,15 +16,17 @@ pub(super) fn slot_tag(slot: SlotIndex) -> &'static str {
 
 fn find_tags() -> Vec<String> {
     let mut tags = vec![String::new(); usize::from(SLOT_COUNT)];
-    let mut candidates = vec![String::new()];
-    for _ in 0..TAG_LENGTH_MAX {
-        let letters = || TAG_ALPHABET.iter().map(|letter| char::from(*letter));
-        candidates =
-            candidates.iter().flat_map(|tag| letters().map(move |letter| format!("{tag}{letter}"))).collect();
-        for tag in &candidates {
-            let slot_entry = &mut tags[key_slot(tag.as_bytes()).index()];
+    let mut buffer = [0; TAG_LENGTH_MAX];
+    for length in 1..=TAG_LENGTH_MAX {
+        let tag = &mut buffer[..length];
+        for mut number in 0..TAG_ALPHABET.len().pow(length as u32) {
+            for letter in tag.iter_mut().rev() {
+                *letter = TAG_ALPHABET[number % TAG_ALPHABET.len()];
+                number /= TAG_ALPHABET.len();
+            }
+            let slot_entry = &mut tags[key_slot(tag).index()];
             if slot_entry.is_empty() {
-                slot_entry.clone_from(tag);
+                slot_entry.extend(tag.iter().copied().map(char::from));
             }
         }
     }
