@@ -789,6 +789,9 @@ class Proxy:
     def expect_clients(self, count: int) -> None:
         """Keep room for this many clients of the predecessor, until they have arrived or the handoff ends."""
 
+    def stop_admitting(self) -> None:
+        """Leave all further connections in the listeners' backlog."""
+
     def start(self, predecessor: int | None) -> None:
         """Start accepting connections, and the clients that arrive on the Unix socket `predecessor`."""
 

@@ -32,7 +32,7 @@ NO_CHANNELS: Channels = MappingProxyType({})
 
 @attrs.frozen
 class _Running:
-    """A started `Proxy`, with the parameters that it cannot change."""
+    """A `Proxy`, with the parameters that it cannot change."""
 
     port: ProxyPort
     workers: int
@@ -96,15 +96,18 @@ class ProxyPorts:
                 try:
                     self._configure_running()
                     self._update_routes()
-                    for port in config.ports:
-                        if (service := service_of(port)) in replaced:
+                    # The ports share the descriptors, so all must claim theirs before any admits a client.
+                    created = [self._create(port) for port in config.ports if port.port not in self._running]
+                    for new in created:
+                        if (service := service_of(new.port)) in replaced:
                             sender, receiver = socket.socketpair()
                             successors[service] = stack.enter_context(sender)
                             with receiver:
-                                self._start(port, receiver)
-                        elif port.port not in self._running:
-                            self._start(port, predecessors.get(service))
+                                self._start(new, receiver)
+                        else:
+                            self._start(new, predecessors.get(service))
                 finally:
+                    self.expected_clients = {}
                     await self._drain(successors)
 
     async def stop(self) -> None:
@@ -143,12 +146,14 @@ class ProxyPorts:
         for each in self._running.values():
             each.proxy.configure(self._config.settings[each.port.plain_port], secret=self._config.secret)
 
-    def _start(self, port: ProxyPort, predecessor: socket.socket | None) -> None:
+    def _sockets_of(self, port: ProxyPort) -> list[socket.socket]:
+        return [each for each in self._sockets if port_of(each) == port.port]
+
+    def _create(self, port: ProxyPort) -> _Running:
         config, timeout_ms = self._config, _timeout_ms(port, self._config)
-        sockets = [each for each in self._sockets if port_of(each) == port.port]
         proxy = Proxy(
             port=port.port,
-            sockets=[each.fileno() for each in sockets],
+            sockets=[each.fileno() for each in self._sockets_of(port)],
             protocol="memcached" if port.is_memcached else "redis",
             purpose=port.purpose,
             database=port.database,
@@ -159,13 +164,15 @@ class ProxyPorts:
         )
         proxy.configure(config.settings[port.plain_port], secret=config.secret)
         proxy.set_nodes(self.routes.to_target(port.plain_port, config.local_nodes))
-        if predecessor is not None:
-            proxy.expect_clients(self.expected_clients.pop(port.port, 0))
-        for each in sockets:
+        proxy.expect_clients(self.expected_clients.get(port.port, 0))
+        return _Running(port, config.workers, timeout_ms, proxy, LoadMonitor(proxy))
+
+    def _start(self, new: _Running, predecessor: socket.socket | None) -> None:
+        for each in self._sockets_of(new.port):
             start_listening(each)
-        proxy.start(None if predecessor is None else predecessor.fileno())
-        self._running[port.port] = _Running(port, config.workers, timeout_ms, proxy, LoadMonitor(proxy))
-        log.info("serving port %d", port.port)
+        new.proxy.start(None if predecessor is None else predecessor.fileno())
+        self._running[new.port.port] = new
+        log.info("serving port %d", new.port.port)
 
     def _update_routes(self) -> None:
         self._primaries = {}
@@ -173,6 +180,9 @@ class ProxyPorts:
             each.proxy.set_nodes(self.routes.to_target(each.port.plain_port, self._config.local_nodes))
 
     async def _drain(self, successors: Channels) -> None:
+        # Otherwise, a port could admit new clients with the descriptors of another port's passed clients.
+        for each in self._draining:
+            each.proxy.stop_admitting()
         async with trio.open_nursery() as tasks:
             for each in self._draining:
                 tasks.start_soon(_drain_port, each, successors.get(service_of(each.port)))

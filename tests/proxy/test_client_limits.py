@@ -177,6 +177,16 @@ def test_clients_that_connect_during_a_proxy_restart_displace_nobody(
     assert {wire.call(b"PING").raw for wire in admitted} == {b"+PONG\r\n"}
 
 
+def test_proxy_completes_its_refusals_before_it_exits(cluster: LimitedCluster, stack: ExitStack) -> None:
+    fill(stack, cluster.redis_port)
+    with ThreadPoolExecutor(1) as pool:
+        restart = pool.submit(cluster.cli.succeed, "restart", "proxy")
+        while not restart.done():
+            # A port with TLS waits for a silent client's first bytes, so a refusal is always pending.
+            assert first_reply(socket.create_connection((HOST, cluster.redis_port)), b"") == REFUSAL
+        restart.result()
+
+
 def test_request_that_needs_more_links_than_are_left_is_refused_alone(
     cluster: LimitedCluster, stack: ExitStack
 ) -> None:

@@ -28,12 +28,13 @@ const ACCEPTS_PER_EVENT_MAX: usize = 128;
 /// Accepts connections, and the predecessor's clients, until the proxy drains. Then passes the clients to the
 /// successor, if there is one.
 pub(crate) fn run(shared: &Shared, listeners: Vec<OwnedFd>, predecessor: Option<&Channel>) -> io::Result<()> {
+    let mut refusals = Vec::new();
     match predecessor {
         Some(channel) => {
             let until_us = monotonic_us() + HANDOFF_US_MAX;
-            handoff::while_receiving(shared, channel, || listen(shared, &listeners, until_us))?
+            handoff::while_receiving(shared, channel, || listen(shared, &listeners, &mut refusals, until_us))?
         }
-        None => listen(shared, &listeners, 0)?,
+        None => listen(shared, &listeners, &mut refusals, 0)?,
     }
     drop(listeners);
     let successor = lock(&shared.successor).take();
@@ -41,11 +42,16 @@ pub(crate) fn run(shared: &Shared, listeners: Vec<OwnedFd>, predecessor: Option<
         Some(channel) => handoff::pass_clients(shared, &channel),
         None => shared.stop_accepting(),
     }
-    Ok(())
+    complete_refusals(shared, refusals)
 }
 
-fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::Result<()> {
-    let (mut acceptor, mut refusals, mut is_paused) = (Acceptor::default(), Vec::<Refusal>::new(), false);
+fn listen(
+    shared: &Shared,
+    listeners: &[OwnedFd],
+    refusals: &mut Vec<Refusal>,
+    handoff_until_us: u64,
+) -> io::Result<()> {
+    let (mut acceptor, mut is_paused) = (Acceptor::default(), false);
     acceptor.reserve();
     for listener in listeners {
         rustix::io::ioctl_fionbio(listener, true)?;
@@ -68,17 +74,12 @@ fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::
                 }
             }
         }
-        let timeout = Timespec { tv_sec: 0, tv_nsec: 1_000 * (tick_us + interval_us - now_us) as i64 };
         // Without a descriptor, a connection stays in the backlog, and `poll` would report it again at once.
         let listening = if is_paused { &[] } else { listeners };
         let sockets = listening.iter().chain(refusals.iter().map(|refusal| &refusal.socket));
         let mut polled = vec![PollFd::new(&shared.acceptor_waker, PollFlags::IN)];
         polled.extend(sockets.map(|socket| PollFd::new(socket, PollFlags::IN)));
-        match poll(&mut polled, Some(&timeout)) {
-            Ok(_) | Err(Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let ready: Vec<bool> = polled.iter().map(|fd| !fd.revents().is_empty()).collect();
+        let ready = wait_for_input(&mut polled, tick_us + interval_us - now_us)?;
         if ready[0] {
             return Ok(());
         }
@@ -86,7 +87,7 @@ fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::
         let mut is_readable = ready_refusals.iter().copied();
         refusals.retain_mut(|refusal| refusal.advance(shared, is_readable.next() == Some(true), now_us));
         for (listener, _) in listening.iter().zip(ready_listeners).filter(|(_, is_ready)| **is_ready) {
-            is_paused |= !accept(shared, listener, &mut acceptor, &mut refusals);
+            is_paused |= !accept(shared, listener, &mut acceptor, refusals);
         }
     }
 }
@@ -95,6 +96,10 @@ fn listen(shared: &Shared, listeners: &[OwnedFd], handoff_until_us: u64) -> io::
 fn accept(shared: &Shared, listener: &OwnedFd, acceptor: &mut Acceptor, refusals: &mut Vec<Refusal>) -> bool {
     let maxclients = lock(&shared.settings).config.maxclients as u64;
     for _ in 0..ACCEPTS_PER_EVENT_MAX {
+        let is_admitting = lock(&shared.is_admitting);
+        if !*is_admitting {
+            return false;
+        }
         let socket = match acceptor.accept(listener, |socket| refuse_at_once(shared, socket)) {
             Accepted::Socket(socket) => socket,
             Accepted::Nothing => break,
@@ -113,6 +118,25 @@ fn accept(shared: &Shared, listener: &OwnedFd, acceptor: &mut Acceptor, refusals
         worker.waker.wake();
     }
     true
+}
+
+/// Waits until each refused client has received its error, or has reached its deadline.
+fn complete_refusals(shared: &Shared, mut refusals: Vec<Refusal>) -> io::Result<()> {
+    while !refusals.is_empty() {
+        let mut polled: Vec<_> =
+            refusals.iter().map(|each| PollFd::new(&each.socket, PollFlags::IN)).collect();
+        let mut is_readable = wait_for_input(&mut polled, TICK_US)?.into_iter();
+        refusals.retain_mut(|each| each.advance(shared, is_readable.next() == Some(true), monotonic_us()));
+    }
+    Ok(())
+}
+
+/// Returns for each descriptor whether it is ready. The timeout must be less than a second.
+fn wait_for_input(polled: &mut [PollFd<'_>], timeout_us: u64) -> io::Result<Vec<bool>> {
+    match poll(polled, Some(&Timespec { tv_sec: 0, tv_nsec: 1_000 * timeout_us as i64 })) {
+        Ok(_) | Err(Errno::INTR) => Ok(polled.iter().map(|fd| !fd.revents().is_empty()).collect()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn reload_certificates(shared: &Shared, now_us: u64) {

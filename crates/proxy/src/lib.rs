@@ -90,6 +90,11 @@ impl Proxy {
         lock(&self.shared.expected_clients).resize_with(count, Claim::for_passed_client);
     }
 
+    /// Leaves all further connections in the listeners' backlog.
+    pub fn stop_admitting(&self) {
+        *lock(&self.shared.is_admitting) = false;
+    }
+
     /// Starts the threads. `predecessor` is the socket over which another proxy passes its clients.
     ///
     /// # Errors

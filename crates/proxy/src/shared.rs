@@ -120,6 +120,8 @@ pub(crate) struct Shared {
     pub(crate) claim: Mutex<Claim>,
     /// A claim for each client that the predecessor has yet to pass.
     pub(crate) expected_clients: Mutex<Vec<Claim>>,
+    /// Whether the acceptor takes new connections. It holds the lock until it has admitted or refused one.
+    pub(crate) is_admitting: Mutex<bool>,
     /// The kernel's IDs of the workers and the acceptor that have started.
     pub(crate) thread_ids: Mutex<Vec<i32>>,
     /// The time at which a drain closes the remaining clients, or `u64::MAX` while the proxy is not draining.
@@ -180,6 +182,7 @@ impl Shared {
             acceptor_waker: Waker::new()?,
             claim: Mutex::new(Claim::for_port(options.workers, 0)),
             expected_clients: Mutex::default(),
+            is_admitting: Mutex::new(true),
             thread_ids: Mutex::default(),
             drain_deadline_us: AtomicU64::new(u64::MAX),
             is_draining: AtomicBool::new(false),

@@ -76,6 +76,10 @@ impl Proxy {
         self.0.expect_clients(count);
     }
 
+    fn stop_admitting(&self) {
+        self.0.stop_admitting();
+    }
+
     fn start(&mut self, predecessor: Option<i32>) -> PyResult<()> {
         Ok(self.0.start(predecessor.map(duplicate).transpose()?)?)
     }
