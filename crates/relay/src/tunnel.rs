@@ -103,6 +103,11 @@ impl Tunnel {
         };
         let has_more_output = match self.to_client.pump(upstream.as_mut(), Some(client), buffer) {
             Ok(has_more) => has_more,
+            // The primary answers a half-close with a reset, which follows its last reply and avoids TIME_WAIT.
+            Err(FlowError::Source) if self.is_input_closed || self.to_primary.eof_forwarded => {
+                *upstream = None;
+                true
+            }
             Err(FlowError::Source) => return self.lose_primary(client, upstream),
             Err(FlowError::Target) => return abort(client, upstream),
         };

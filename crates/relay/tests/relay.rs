@@ -193,6 +193,22 @@ fn connection_reset_is_forwarded() {
 }
 
 #[test]
+fn reset_after_a_half_close_is_forwarded_as_eof() {
+    let (relay, primary) = (TestRelay::new(), FakePrimary::new());
+    relay.route_to(&primary);
+    let mut client = relay.connect();
+    client.write_all(b"request").unwrap();
+    let mut server = primary.accept();
+    client.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(read_to_eof(&mut server), b"request");
+    server.write_all(b"reply").unwrap();
+    assert_eq!(read_bytes(&mut client, 5), b"reply");
+    pycluster_system::tcp_liveness::reset_on_close(&server);
+    drop(server);
+    assert_eq!(read_to_eof(&mut client), b"");
+}
+
+#[test]
 fn client_connecting_during_failover_is_forwarded_to_the_new_primary() {
     let (relay, primary) = (TestRelay::new(), FakePrimary::new());
     relay.send_route("none");

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use pycluster_server::Core;
 use pycluster_server::clients::{Client, SessionFlags, WaitReason};
-use pycluster_system::tcp_liveness::has_undelivered_output;
+use pycluster_system::sockets::has_hung_up;
+use pycluster_system::tcp_liveness::{has_undelivered_output, reset_on_close};
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::net::{self, RecvFlags, Shutdown};
 
@@ -33,6 +34,17 @@ const STREAMING: SessionFlags = SessionFlags::REPLICA
 pub(super) struct LingeringSocket {
     socket: OwnedFd,
     deadline: Instant,
+}
+
+/// Ends a connection with a reset if its relay has half-closed it and has received all replies. A graceful close
+/// would hold a local port of the relay's host in `TIME_WAIT` for a minute.
+pub(super) fn reset_if_closed_by_relay(client: &Client) {
+    if client.session.flags.contains(SessionFlags::RELAYED)
+        && has_hung_up(&client.socket)
+        && !has_undelivered_output(&client.socket)
+    {
+        reset_on_close(&client.socket);
+    }
 }
 
 impl Reactor {

@@ -5,6 +5,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Client, ClientKey, Interest, SessionFlags, WaitReason};
 
 use super::blocked::pending_command;
+use super::closing::reset_if_closed_by_relay;
 use super::poll::{Event, Source};
 use super::{Reactor, is_drained};
 
@@ -169,6 +170,7 @@ impl Reactor {
             return core.server.clients.put(client);
         }
         self.close_cost += CLIENT_CLOSE_COST + client.close_cost();
+        reset_if_closed_by_relay(&client);
         client.transport.close(&client.socket);
         if client.session.flags.contains(SessionFlags::DRAINING) {
             self.linger(&client);
