@@ -87,6 +87,11 @@ pub fn silence(socket: impl AsFd) -> Duration {
     tcp_info(socket).map_or(Duration::ZERO, |info| silence_of(&info))
 }
 
+/// Returns whether the peer of a [configured link](configure_link) is overdue with its reply to a probe.
+pub fn has_missed_probe(socket: impl AsFd) -> bool {
+    silence(socket) > PROBE_INTERVAL * 3 / 2
+}
+
 /// Returns whether a TCP socket holds output that the peer's kernel has not received. A reset would discard it.
 pub fn has_undelivered_output(socket: impl AsFd) -> bool {
     if tcp_info(&socket).is_none() {

@@ -9,6 +9,7 @@ use pycluster_store::keyspace::{Keys, ValueType};
 use pycluster_store::once::StoredReply;
 use pycluster_store::segmented::KeyName;
 use pycluster_system::sockets::has_hung_up;
+use pycluster_system::tcp_liveness::has_missed_probe;
 
 use super::Reactor;
 
@@ -115,8 +116,7 @@ fn serve_key(core: &mut Core, name: &KeyName) {
         ticket = waiter.ticket;
         let wanted = waiter.waited_for;
         if found == Some(wanted.value_type) || wanted.wake_on_delete {
-            // Epoll can report a push before a waiter's earlier EOF. The EOF event will cancel the wait.
-            if core.server.clients.get(waiter.client).is_some_and(|client| has_hung_up(&client.socket)) {
+            if core.server.clients.get_mut(waiter.client).is_some_and(skip_if_unreachable) {
                 continue;
             }
             retry_command(core, waiter.client);
@@ -125,6 +125,19 @@ fn serve_key(core: &mut Core, name: &KeyName) {
             return;
         }
     }
+}
+
+/// Returns whether a waiter must be skipped, because it would consume data that it may never receive.
+fn skip_if_unreachable(client: &mut Client) -> bool {
+    if client.session.flags.contains(SessionFlags::PROBED)
+        && has_missed_probe(&client.socket)
+        && let Some(blocked) = &mut client.session.blocked
+    {
+        blocked.is_skipped = true;
+        return true;
+    }
+    // Epoll can report a push before a waiter's earlier EOF. The EOF event will cancel the wait.
+    has_hung_up(&client.socket)
 }
 
 fn value_type(core: &mut Core, name: &KeyName) -> Option<ValueType> {

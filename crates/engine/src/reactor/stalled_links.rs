@@ -6,7 +6,8 @@ use pycluster_server::clients::{ReplicaState, SessionFlags};
 use pycluster_server::replication::LinkState;
 use pycluster_server::{Core, Server};
 use pycluster_system::tcp_liveness::{
-    configure_link, is_transfer_stalled, limit_backoff, link_timeout, reset_on_close, silence,
+    configure_link, has_missed_probe, is_transfer_stalled, limit_backoff, link_timeout, reset_on_close,
+    silence,
 };
 
 const WATCHED: SessionFlags = SessionFlags::PRIMARY
@@ -16,8 +17,9 @@ const WATCHED: SessionFlags = SessionFlags::PRIMARY
 /// A replica resets its own end, and until it returns, its old link retains the stream for a partial resync.
 const EXEMPT: SessionFlags = SessionFlags::REPLICA.union(SessionFlags::KILLED);
 
+/// Resets the dead links, and retries the blocked commands of the links that have recovered.
 pub(super) fn reset_stalled_links(core: &mut Core) {
-    let Server { clients, replication, now, .. } = &mut core.server;
+    let Server { clients, replication, now, waiting, .. } = &mut core.server;
     let is_loading =
         replication.upstream.as_ref().is_some_and(|upstream| upstream.link == LinkState::Loading);
     let mut stalled = Vec::new();
@@ -39,6 +41,14 @@ pub(super) fn reset_stalled_links(core: &mut Core) {
         if !is_import && !flags.contains(SessionFlags::PROBED) {
             client.session.flags.insert(SessionFlags::PROBED);
             configure_link(&client.socket);
+        }
+        if let Some(blocked) = client.session.blocked.as_mut().filter(|blocked| blocked.is_skipped)
+            && !has_missed_probe(&client.socket)
+        {
+            blocked.is_skipped = false;
+            for name in &blocked.keys {
+                waiting.blocking.signal_key_ready(name.db, &name.as_hashed_key());
+            }
         }
         let is_transfer = is_import || (is_loading && flags.contains(SessionFlags::PRIMARY));
         let age_us = now.monotonic_us.saturating_sub(client.session.created.monotonic_us);

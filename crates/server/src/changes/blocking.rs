@@ -221,6 +221,7 @@ impl BlockedClients {
             memo,
             wake_condition: waited_for,
             released: false,
+            is_skipped: false,
             token: None,
         }));
     }

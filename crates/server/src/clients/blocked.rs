@@ -30,5 +30,7 @@ pub struct BlockedState {
     pub(crate) wake_condition: WakeCondition,
     /// CLIENT UNBLOCK has unblocked the client, but the reply has not been written yet.
     pub released: bool,
+    /// The client was not served because its link to another host was silent.
+    pub is_skipped: bool,
     pub token: Option<TokenRequest>,
 }
