@@ -128,3 +128,20 @@ def test_last_host_acknowledges_writes_again_after_recover(hosts: tuple[Host, ..
     wait_for_layout(second, hosts_count=1, shards_count=1, spread=1)
     check()
     fill()
+
+
+def test_port_replica_on_the_first_host_is_removed_after_other_hosts_join(hosts: tuple[Host, ...]) -> None:
+    first, second, third = hosts
+    options = ("--consistency", "acknowledged", "--redis-port", str(REDIS_PORT), "--cache", "120mb")
+    first.up("--nodes", "2", "--placement", "auto", "--replicas", "2", *options)
+    wait_for_layout(first, hosts_count=1, shards_count=1, spread=1)
+    assert len(first.cli.config.nodes) == 4
+    queue = first.connect(REDIS_PORT)
+    queue.set("job", "queued")
+    second.join(first)
+    third.join(first)
+    wait_for_layout(first, hosts_count=3, shards_count=2, spread=3)
+    assert len(first.cluster_map.members) == 9
+    wait_until(lambda: "smaller maxmemory" not in first.cli.succeed("status"), "equal limits")
+    assert (len(first.cli.config.nodes), queue.getset("job", "done")) == (3, "queued")
+    assert "no problems found" in first.cli.succeed("doctor")

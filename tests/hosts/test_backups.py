@@ -147,7 +147,7 @@ def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
     assert {each.plain_port: each.settings for each in manifest.data}[NEW_PORT] == {"maxmemory": "50mb"}
 
 
-@pytest.mark.extended("the drain is slow, and `cluster/test_backup.py` covers a removed node")
+@pytest.mark.extended("the drain is slow, and `cluster/test_backup_faults.py` covers a removed node")
 def test_backup_continues_after_its_source_host_is_removed(hosts: tuple[Host, ...], tmp_path: Path) -> None:
     first, second, _third = hosts
     first.up("--nodes", "2", "--placement", "auto", "--replicas", "1", "--redis-port", str(PLAIN_PORT))

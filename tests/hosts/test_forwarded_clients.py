@@ -14,6 +14,7 @@ from pycluster.chaos.namespaces import Lan
 REDIS_PORT, PLAIN_PORT = 6379, 6381
 MISSED_PROBE_S = 2.0
 EPHEMERAL_PORTS = 200
+PORT_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 
 
 @pytest.fixture
@@ -48,10 +49,13 @@ def test_workers_of_a_silent_host_consume_no_job_until_it_responds(lan: Lan, pai
 @pytest.mark.extended
 def test_short_connections_do_not_exhaust_the_ephemeral_ports(pair: tuple[Host, Host]) -> None:
     _, second = pair
-    with second.machine.in_namespace():
-        Path("/proc/sys/net/ipv4/ip_local_port_range").write_text(f"40000 {40000 + EPHEMERAL_PORTS}")
-    for port in (REDIS_PORT, PLAIN_PORT):
-        with second.client(port) as client:
-            for count in range(1, 2 * EPHEMERAL_PORTS):
-                assert client.incr("visits") == count
-                client.connection_pool.disconnect()
+    original = second.machine.run(PORT_RANGE.read_text)
+    second.machine.run(lambda: PORT_RANGE.write_text(f"40000 {40000 + EPHEMERAL_PORTS}"))
+    try:
+        for port in (REDIS_PORT, PLAIN_PORT):
+            with second.client(port) as client:
+                for count in range(1, 2 * EPHEMERAL_PORTS):
+                    assert client.incr("visits") == count
+                    client.connection_pool.disconnect()
+    finally:
+        second.machine.run(lambda: PORT_RANGE.write_text(original))
