@@ -19,6 +19,8 @@ from pycluster.transfer.snapshot_framing import SnapshotFraming
 READ_TIMEOUT_S = 60.0
 """The read timeout. A live server sends newlines as keepalives while it prepares the snapshot."""
 RECEIVE_BYTES = 1024 * 1024
+YIELD_INTERVAL_BYTES = 256 * 1024
+"""A TLS read returns at most 16 KiB. On a busy host, yielding after each would forfeit most of the CPU."""
 
 
 class SnapshotLink(AbstractContextManager["SnapshotLink"]):
@@ -82,6 +84,7 @@ class SnapshotLink(AbstractContextManager["SnapshotLink"]):
             SourceError: the connection was lost, or the server sent invalid data.
         """
         framing, counter, data = SnapshotFraming(), RdbKeyCounter(), self._received
+        yielded_bytes = 0
         while True:
             try:
                 chunk, _commands = framing.feed(data)
@@ -93,6 +96,8 @@ class SnapshotLink(AbstractContextManager["SnapshotLink"]):
             if chunk:
                 write(memoryview(chunk))
                 self.received_bytes += len(chunk)
+            if self.received_bytes >= yielded_bytes + YIELD_INTERVAL_BYTES:
+                yielded_bytes = self.received_bytes
                 # If this process shares a core with a node, the node's clients would otherwise wait for the
                 # next scheduler tick (4 ms or more).
                 os.sched_yield()
