@@ -1,7 +1,6 @@
 """The replicated data in a snapshot, and the differences between the data of two nodes."""
 
 import enum
-import hashlib
 from os.path import commonprefix
 from typing import IO, TypeAlias
 
@@ -83,6 +82,7 @@ def describe_differences(primary: Contents, replica: Contents) -> list[str]:
 
 def _text(value: object) -> str:
     if isinstance(value, bytes) and len(value) > _STRING_BYTES_MAX:
-        return f"with SHA-256 {hashlib.sha256(value).hexdigest()}"
+        # Texts are compared only within one process, and its 64-bit SipHash is much faster than SHA-256.
+        return f"of {len(value)} bytes with hash {hash(value):x}"
     text = repr(value)
     return text if len(text) <= _TEXT_LENGTH_MAX else _text(text.encode())
