@@ -86,6 +86,7 @@ class ForkedCommand:
             cwd.absolute(),
             [path.absolute() for path in (stdin, *outputs)],
             network,
+            os.getpid(),
             lifeline,
             boot_pid,
         )
@@ -156,6 +157,7 @@ def _run(
     cwd: Path,
     streams: Sequence[Path],
     network: Path,
+    test_pid: int,
     lifeline: socket.socket | None,
     boot_pid: int | None,
 ) -> None:
@@ -166,6 +168,9 @@ def _run(
     if not network.samefile("/proc/self/ns/net"):
         with network.open() as namespace:
             enter_network(namespace.fileno())
+    # A private disk moves the test process into a new mount namespace, but not a running fork server.
+    if not Path(f"/proc/{test_pid}/ns/mnt").samefile("/proc/self/ns/mnt"):
+        _enter_namespace(test_pid, "mnt")
     os.environ.clear()
     os.environ.update(environment)
     resource.setrlimit(resource.RLIMIT_NOFILE, descriptor_limits)
@@ -195,11 +200,14 @@ def _run(
 
 def _enter_boot(pid: int) -> None:
     """Continue as a child in the namespaces of `pid`, like `nsenter`. The parent exits with its status."""
-    libc = ctypes.CDLL(None, use_errno=True)
     # The mount namespace is last, because it replaces /proc.
     for kind in ("pid", "time", "mnt"):
-        with Path(f"/proc/{pid}/ns/{kind}").open() as namespace:
-            if libc.setns(namespace.fileno(), 0):
-                raise OSError(ctypes.get_errno(), f"cannot enter the {kind} namespace of process {pid}")
+        _enter_namespace(pid, kind)
     if child := os.fork():
         os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+
+
+def _enter_namespace(pid: int, kind: str) -> None:
+    with Path(f"/proc/{pid}/ns/{kind}").open() as namespace:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+            raise OSError(ctypes.get_errno(), f"cannot enter the {kind} namespace of process {pid}")
