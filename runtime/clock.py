@@ -46,8 +46,12 @@ def new_rng() -> "random.Random":
 
 
 def new_token() -> str:
-    """Return 16 random hex digits. Fork-safe."""
-    return os.urandom(8).hex()
+    """Return 16 random hex digits. Fork-safe.
+
+    At least one is a letter, because Django's ``clear()`` would mistake a stored token for a cached integer.
+    """
+    token = os.urandom(8).hex()
+    return f"a{token[1:]}" if token.isdigit() else token
 
 
 def new_node_id() -> str:

@@ -3,6 +3,7 @@
 import multiprocessing
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -27,6 +28,11 @@ def test_random_values_are_unique_across_calls_and_forks(make: Callable[[], Any]
 
 def _call(name: str) -> Any:
     return getattr(clock, name)()
+
+
+def test_token_is_never_a_decimal_integer() -> None:
+    with mock.patch("os.urandom", return_value=bytes.fromhex("1234567890123456")):
+        assert clock.new_token() == "a234567890123456"
 
 
 def test_clocks_are_positive_and_non_decreasing() -> None:
