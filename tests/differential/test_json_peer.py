@@ -63,4 +63,7 @@ def test_replies_and_documents_match_kvrocks(subject: Server, kvrocks: Server) -
             )
             if name in REVERSED_BY_KVROCKS:
                 expected[1].reverse()
+            # Redis deletes a key whose root has lost its last member, whereas Kvrocks keeps it.
+            if name == b"DEL" and expected[2] == {}:
+                expected[2:] = [[], 0]
             assert actual == expected, (command, document)
