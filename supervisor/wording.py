@@ -3,7 +3,11 @@
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
-_SYNONYMS = {"password": ("requirepass-file", "requirepass")}
+_SYNONYMS = {
+    "password": ("requirepass-file", "requirepass"),
+    "memory": ("maxmemory",),
+    "host": ("bind",),
+}
 """Our names for what other programs call differently, the preferred name first."""
 
 # The maximum number of names in a list.
@@ -43,7 +47,7 @@ def group_by_problem(problems: Iterable[tuple[str, str]], separator: str) -> lis
 def did_you_mean_suffix(typed: str, known: Iterable[str], prefix: str = "") -> str:
     """Return the message suffix `; did you mean NAME?`, or an empty string if there is no close match."""
     typed, names = typed.lower(), sorted(set(known))
-    for intended in (f"{typed}s", *_SYNONYMS.get(typed, ())):
+    for intended in (*_SYNONYMS.get(typed, ()), f"{typed}s", typed.replace("-", "")):
         if intended in names:
             return f"; did you mean {prefix}{intended}?"
     # A name without its first word, as `compression` for `value-compression`, is not a close match.
