@@ -101,13 +101,17 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the other tier, and the extended and unsampled tests unless `scripts/test --all` runs."""
+    """Deselect the other tier, and the extended and unsampled tests unless `scripts/test --all` runs.
+
+    A test that the command line names counts as neither extended nor unsampled.
+    """
     tier = config.getoption("tier")
     extended = {item for item in items if item.get_closest_marker("extended")}
     extended.update(unsampled(item for item in items if item not in extended))
 
     def is_selected(item: pytest.Item) -> bool:
-        if item in extended and not RUN_ALL:
+        is_named = item.nodeid in config.args or item.nodeid.partition("[")[0] in config.args
+        if item in extended and not (RUN_ALL or is_named):
             return False
         return tier == "both" or tier_of(item.nodeid.removeprefix("tests/").partition("[")[0]) == str(tier)
 

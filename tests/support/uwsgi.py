@@ -11,4 +11,4 @@ UWSGI = (
 
 def install_uwsgi() -> str:
     """Install uWSGI's wheel, and return its directory for `PYTHONPATH`."""
-    return str(install_packages("pyuwsgi>=2.0.28"))
+    return str(install_packages("pyuwsgi==2.0.31"))
