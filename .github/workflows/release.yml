@@ -21,6 +21,9 @@ jobs:
       names: ${{ steps.list.outputs.names }}
     steps:
       - uses: actions/checkout@v4
+      - name: Check that the tag names the package's version
+        if: startsWith(github.ref, 'refs/tags/v')
+        run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
       - id: list
         shell: bash
         run: scripts/check-release --list | jq -Rnr '"names=\([inputs])"' >>"$GITHUB_OUTPUT"

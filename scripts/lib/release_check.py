@@ -4,8 +4,12 @@ Usage: python release_check.py STAGE_PROGRAM [--list | --status] [STAGE ...]
 """
 
 import argparse
+import contextlib
+import fcntl
 import json
+import os
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -51,7 +55,10 @@ def main(program: str, args: list[str]) -> int:
         print("\n".join(known))
         return 0
     stages = options.stages or known
-    for stage in () if options.status else stages:
+    if options.status:
+        return _report(stages, _current_commit())
+    _lock_results()
+    for stage in stages:
         if (commit := _current_commit()).endswith("-dirty"):
             print("the checkout has uncommitted changes; commit or remove the files that `git status` lists")
             break
@@ -60,13 +67,30 @@ def main(program: str, args: list[str]) -> int:
     return _report(stages, _current_commit())
 
 
+def _lock_results() -> None:
+    """Lock the results until this process exits, because a second check would overwrite its logs."""
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    try:
+        fcntl.flock(os.open(RESULTS, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        sys.exit("pycluster: another release check is running in this checkout")
+
+
 def _run(program: str, stage: str, commit: str) -> None:
     log, begin = RESULTS / f"{stage}.log", time.monotonic()
     print(f"=== {stage} (output in {log})")
     _save(stage, Record(commit, "unfinished"))
     # A pipe would stay open for as long as any process that a failed stage leaves behind.
     with log.open("wb") as file:
-        status = subprocess.call([program, stage], stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+        process = subprocess.Popen(
+            [program, stage], stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=True
+        )
+    try:
+        status = process.wait()
+    except KeyboardInterrupt:
+        _interrupt_session(process.pid)
+        process.wait()
+        raise
     lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     skips = [line for line in lines if SKIP_LINE.match(line) and not line.endswith(NOT_APPLICABLE)]
     if status:
@@ -79,6 +103,15 @@ def _run(program: str, stage: str, commit: str) -> None:
         result = "passed"
     _save(stage, Record(commit, result, round(time.monotonic() - begin)))
     print(*(lines[-LOG_LINES_SHOWN:] if status else skips), f"{stage}: {result}", sep="\n")
+
+
+def _interrupt_session(session: int) -> None:
+    """Send SIGINT to a whole session, because `timeout` moves its command into a new process group."""
+    for path in Path("/proc").glob("[0-9]*"):
+        # The process may have exited since the listing.
+        with contextlib.suppress(ProcessLookupError):
+            if os.getsid(pid := int(path.name)) == session:
+                os.kill(pid, signal.SIGINT)
 
 
 def _report(stages: list[str], commit: str) -> int:
@@ -105,7 +138,6 @@ def _load(stage: str) -> Record:
 
 
 def _save(stage: str, record: Record) -> None:
-    RESULTS.mkdir(parents=True, exist_ok=True)
     temporary = RESULTS / f"{stage}.tmp"
     temporary.write_text(json.dumps(record._asdict()) + "\n")
     temporary.replace(RESULTS / f"{stage}.json")
@@ -116,6 +148,10 @@ def _output(*argv: str) -> str:
 
 
 if __name__ == "__main__":
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        # Keep the effect of nohup.
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
     try:
         sys.exit(main(sys.argv[1], sys.argv[2:]))
     except (OSError, subprocess.CalledProcessError) as exc:

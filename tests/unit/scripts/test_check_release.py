@@ -5,8 +5,10 @@ import os
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+from support.waiting import wait_until
 
 from pycluster.chaos.matrix.events import EVENTS
 from pycluster.chaos.matrix.selection import Selection
@@ -65,6 +67,27 @@ def test_skipped_interrupted_or_disturbed_stage_does_not_pass(check, checkout):
         status, _ = check("second", second=code)
         record = json.loads((checkout / "build/release-check/second.json").read_text())
         assert (status == 0, record["result"].partition(",")[0]) == (expected == "passed", expected), code
+
+
+def test_second_check_in_the_same_checkout_is_refused(check):
+    nested = "scripts/check-release first 2>&1 | grep 'another release check'"
+    assert check("second", second=nested) == (0, ["second"])
+
+
+def test_stages_do_not_inherit_the_options_of_the_tests(check, run):
+    result = run("check-release", SECOND="! env | grep TEST_ALL=[0]", PYCLUSTER_TEST_ALL="0")
+    assert result.returncode == 0, result.stdout
+
+
+def test_termination_stops_a_command_in_its_own_process_group(check, checkout, tools):
+    command = "timeout 300 bash -c 'echo $$ >pid; exec tail -f /dev/null'; true"
+    variables = {"PATH": str(tools), "SECOND": command}
+    with subprocess.Popen([checkout / "scripts/check-release", "second"], env=variables) as process:
+        pid_file = checkout / "pid"
+        wait_until(lambda: pid_file.exists() and bool(pid_file.read_text()), "the stage to start")
+        process.terminate()
+    assert process.returncode == 1
+    wait_until(lambda: not Path("/proc", pid_file.read_text().strip()).exists(), "the command to exit")
 
 
 def test_matrix_stages_run_every_event_once(checkout, tools, program):
