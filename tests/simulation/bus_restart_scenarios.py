@@ -46,6 +46,8 @@ def bus_restarts_while_primary_loads(seed: int) -> None:
 def new_coordinator_lacks_report_of_live_host(seed: int) -> None:
     """A primary restarts empty, and the coordinator has not yet received a report on its replica."""
     world, primary, replica = _start_and_pick_primary(seed, hosts=2, on_coordinator=True)
+    # Only a cache depends on this wait, because other shards never replace an absent node with an empty one.
+    world.evicts_any_key = seed % 2 == 1
     coordinator = coordinator_of(world)
     world.is_idle = True
     world.advance(500)
