@@ -63,8 +63,9 @@ def change_runtime_setting(trial: Trial) -> None:
 
 
 def change_bus_setting(trial: Trial) -> None:
-    """Change a setting that the bus reads at startup."""
-    assert trial.command("up", "--cluster-node-timeout", str(2_000 + len(trial.log)))
+    """Change a setting that the bus reads at startup. Only a full disk may prevent that."""
+    has_succeeded = trial.command("up", "--cluster-node-timeout", str(2_000 + len(trial.log)))
+    assert has_succeeded or "No space left on device" in trial.log[-1], "the change failed"
 
 
 def fail_over(trial: Trial) -> None:
