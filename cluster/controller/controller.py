@@ -61,6 +61,7 @@ class Controller:
             if shard.shard_id not in self._shard_controllers:
                 waits = WaitLog(self._election_ms if before is None else 0)
                 self._shard_controllers[shard.shard_id] = ShardController(waits=waits)
+            self._shard_controllers[shard.shard_id].handle_cluster_map(cluster_map)
         for shard_id in self._shard_controllers.keys() - cluster_map.shards_by_id.keys():
             self._shard_controllers[shard_id].abort_requests()
             self._wake_ms.pop(shard_id, None)

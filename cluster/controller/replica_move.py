@@ -46,6 +46,11 @@ class ReplicaMove:
         """Whether the move has succeeded or failed."""
         return self.has_moved or bool(self.problem)
 
+    def is_committed_in(self, cluster_map: ClusterMap) -> bool:
+        """Whether the cluster map has the node at its destination."""
+        member = cluster_map.members_by_id.get(self.node_id)
+        return (None if member is None else member.shard_id) == self.shard_id
+
     def cancel(self) -> None:
         """Fail the move if it still waits for the save. After the save, it ends within seconds."""
         if not self._is_saved and not self.is_done:
@@ -122,8 +127,7 @@ class ReplicaMove:
         """Return the change that moves the node, once the node has left the old shard's in-sync set."""
         if self.is_done:
             return None
-        member = cluster_map.members_by_id.get(self.node_id)
-        if (None if member is None else member.shard_id) == self.shard_id:
+        if self.is_committed_in(cluster_map):
             self.has_moved = True
         elif now_ms >= self.deadline_ms:
             self.problem = (

@@ -85,6 +85,11 @@ class ShardController:
         if self.move is not None:
             self.move.problem = COORDINATOR_CHANGED_ERROR
 
+    def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
+        """Finish a committed replica move. By the next reconciliation, its node may have moved again."""
+        if self.move is not None and self.move.is_committed_in(cluster_map):
+            self.move.has_moved, self.move = True, None
+
     def handle_new_primary(self) -> None:
         """Handle a committed change of primary."""
         self.vacant_since_ms = None

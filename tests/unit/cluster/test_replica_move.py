@@ -5,6 +5,7 @@ from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import incarnation_of, node_id
 
 from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, ReplicaMove
+from pycluster.cluster.map.shard_changes import DissolveShard
 from pycluster.cluster.messages.incarnations import SaveReport
 
 
@@ -47,3 +48,16 @@ def test_replica_stays_if_the_move_is_cancelled_during_the_save() -> None:
     world.advance(1_000)
     assert not move.has_moved
     assert world.shard().in_sync_set == (incarnation_of(3),)
+
+
+def test_finished_move_is_not_repeated_if_the_node_moves_on_at_once() -> None:
+    world = HostHarness()
+    world.start_all()
+    move = world.host.begin_replica_move(node_id(3), "6" * 40, now_ms=world.now_ms)
+    world.settle()
+    target = world.shard(1).shard_id
+    world.host.propose(DissolveShard(node_id=node_id(3), shard_id=target), now_ms=world.now_ms)
+    world.settle()
+    world.advance(1_000)
+    assert move is not None
+    assert (move.has_moved, world.shard(3).shard_id) == (True, target)
