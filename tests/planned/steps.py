@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 import attrs
 from planned import crash_steps, imports, interruptions, node_steps, shard_steps, stops
 from planned.interruptions import overlapping, try_restart
-from planned.plans import Plan
+from planned.plans import SETTINGS, Plan
 from planned.states import STATES
 from planned.trial import Trial
 
@@ -85,6 +85,8 @@ STEPS: Mapping[str, Step] = {
 def fits(plan: Plan) -> bool:
     """Return whether the plan's cluster meets the requirements of all its states and steps."""
     if any(STATES[event.state].needs_root for event in plan.events) and os.geteuid():
+        return False
+    if "acknowledged" in SETTINGS[plan.settings] and not plan.replicas:
         return False
     steps = [STEPS[event.step] for event in plan.events]
     if plan.is_plain and any(step.needs_slots for step in steps):

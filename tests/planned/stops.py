@@ -3,7 +3,7 @@
 import signal
 from collections.abc import Callable
 
-from planned.trial import Trial
+from planned.trial import Node, Trial
 
 from pycluster.supervisor.processes.process import wait_for_exit
 
@@ -88,10 +88,17 @@ def cut_power(trial: Trial) -> None:
     if trial.plan.survives_crash:
         for node in trial.nodes():
             if node.is_serving_primary:
-                trial.redis(node, "WAITAOF", 1, 0, 0)
+                _wait_for_fsync(trial, node)
     else:
         trial.writer.forget()
     reboot_and_start(trial)
+
+
+def _wait_for_fsync(trial: Trial, node: Node) -> None:
+    """Run WAITAOF. With `everysec`, the write that found the disk full was acknowledged, and may be lost."""
+    is_confirmed = not isinstance(trial.redis(node, "WAITAOF", 1, 0, 0), Exception)
+    if not is_confirmed and trial.info(node).get("aof_last_write_status") == "err":
+        trial.accepts_loss |= trial.setting(node, "appendfsync") == "everysec"
 
 
 def reboot_and_start(trial: Trial) -> None:
