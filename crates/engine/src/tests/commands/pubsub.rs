@@ -97,7 +97,7 @@ fn subscriptions_end_on_disconnect_reset_and_kill() {
     drop(disconnected);
     host.run(&mut reset, "RESET");
     assert_eq!(host.run(&mut other, "PUBSUB NUMSUB a b"), "*4\r\n$1\r\na\r\n:1\r\n$1\r\nb\r\n:1\r\n");
-    assert_eq!(host.run(&mut other, "CLIENT KILL TYPE pubsub\nPUBLISH a x"), ":1\r\n:2\r\n");
+    assert_eq!(host.run(&mut other, "CLIENT KILL TYPE pubsub\nPUBLISH a x"), ":1\r\n:0\r\n");
     assert_eq!(host.core.server.pubsub.clients_count, 0);
     assert_eq!(
         host.run(&mut other, "PUBSUB CHANNELS\nPUBSUB NUMPAT\nPUBSUB SHARDCHANNELS"),

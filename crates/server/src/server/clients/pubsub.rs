@@ -82,18 +82,24 @@ impl Server {
     }
 
     fn send_to_all(&mut self, clients: &[ClientKey], notice: Option<&Push>, push: &Push) -> usize {
+        let mut count = 0;
         for key in clients {
+            let flags =
+                self.clients.get_mut(*key).map_or(SessionFlags::empty(), |client| client.session.flags);
+            // A killed client keeps its subscriptions until the reactor closes it, but receives nothing.
+            if flags.contains(SessionFlags::KILLED) {
+                continue;
+            }
             if let Some(notice) = notice
-                && self.clients.get_mut(*key).is_some_and(|client| {
-                    client.session.flags & (SessionFlags::PROXY_LINK | SessionFlags::DEDICATED_LINK)
-                        == SessionFlags::PROXY_LINK
-                })
+                && flags & (SessionFlags::PROXY_LINK | SessionFlags::DEDICATED_LINK)
+                    == SessionFlags::PROXY_LINK
             {
                 self.send_push(*key, notice);
             }
             self.send_push(*key, push);
+            count += 1;
         }
-        clients.len()
+        count
     }
 
     /// Sends a push message, even under CLIENT REPLY OFF. Disconnects the client if that exceeds its output
