@@ -85,20 +85,17 @@ def then_power_cut(step: Callable[[Trial], None]) -> Callable[[Trial], None]:
 
 def cut_power(trial: Trial) -> None:
     """Reboot and restart the cluster. The caller must have paused the writer."""
-    if trial.plan.survives_crash:
-        for node in trial.nodes():
-            if node.is_serving_primary:
-                _wait_for_fsync(trial, node)
-    else:
+    if not trial.plan.survives_crash:
         trial.writer.forget()
+    elif any(_may_lose_unsynced_writes(trial, node) for node in trial.sync_aofs()):
+        trial.writer.forget_unsynced()
     reboot_and_start(trial)
 
 
-def _wait_for_fsync(trial: Trial, node: Node) -> None:
-    """Run WAITAOF. With `everysec`, the write that found the disk full was acknowledged, and may be lost."""
-    is_confirmed = not isinstance(trial.redis(node, "WAITAOF", 1, 0, 0), Exception)
-    if not is_confirmed and trial.info(node).get("aof_last_write_status") == "err":
-        trial.accepts_loss |= trial.setting(node, "appendfsync") == "everysec"
+def _may_lose_unsynced_writes(trial: Trial, node: Node) -> bool:
+    """Return whether `everysec` has acknowledged writes before the AOF writer found the disk full."""
+    has_failed = trial.info(node).get("aof_last_write_status") == "err"
+    return has_failed and trial.setting(node, "appendfsync") == "everysec"
 
 
 def reboot_and_start(trial: Trial) -> None:

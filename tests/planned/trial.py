@@ -152,6 +152,11 @@ class Trial:
             except (redis.RedisError, OSError):
                 return {}
 
+    def sync_aofs(self) -> list[Node]:
+        """Run WAITAOF on the primaries, and return those that failed. The writer must be paused."""
+        primaries = [node for node in self.nodes() if node.is_serving_primary]
+        return [node for node in primaries if isinstance(self.redis(node, "WAITAOF", 1, 0, 0), Exception)]
+
     def send_signal(self, node: Node, signal_number: signal.Signals) -> None:
         """Send a signal to a node's process. Raises `NoSuchNodeError` if it has exited."""
         plans = [plan for plan in self.cli.config.nodes if plan.node_id == node.node_id]
