@@ -18,6 +18,8 @@ from typing import Final, NamedTuple
 
 RESULTS: Final = Path("build/release-check")
 LOG_LINES_SHOWN: Final = 40
+STOP_TIMEOUT_S: Final = 120
+"""How long an interrupted stage may take to stop its clusters."""
 SKIP_LINE: Final = re.compile(r"\s*([\w-]+: )?skipped\b", re.IGNORECASE)
 """Matches the line with which pytest, the matrix or a script reports a skip."""
 NOT_APPLICABLE: Final = (
@@ -88,8 +90,7 @@ def _run(program: str, stage: str, commit: str) -> None:
     try:
         status = process.wait()
     except KeyboardInterrupt:
-        _interrupt_session(process.pid)
-        process.wait()
+        _stop_stage(process)
         raise
     lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     skips = [line for line in lines if SKIP_LINE.match(line) and not line.endswith(NOT_APPLICABLE)]
@@ -105,13 +106,24 @@ def _run(program: str, stage: str, commit: str) -> None:
     print(*(lines[-LOG_LINES_SHOWN:] if status else skips), f"{stage}: {result}", sep="\n")
 
 
-def _interrupt_session(session: int) -> None:
-    """Send SIGINT to a whole session, because `timeout` moves its command into a new process group."""
+def _stop_stage(process: subprocess.Popen[bytes]) -> None:
+    """Interrupt a stage. Kill it if it has not exited in time, or after a second signal."""
+    try:
+        _signal_session(process.pid, signal.SIGINT)
+        process.wait(STOP_TIMEOUT_S)
+    except (subprocess.TimeoutExpired, KeyboardInterrupt):
+        print("killing the stage, which may leave its clusters running")
+        _signal_session(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def _signal_session(session: int, number: signal.Signals) -> None:
+    """Send a signal to a whole session, because `timeout` moves its command into a new process group."""
     for path in Path("/proc").glob("[0-9]*"):
         # The process may have exited since the listing.
         with contextlib.suppress(ProcessLookupError):
             if os.getsid(pid := int(path.name)) == session:
-                os.kill(pid, signal.SIGINT)
+                os.kill(pid, number)
 
 
 def _report(stages: list[str], commit: str) -> int:

@@ -90,6 +90,19 @@ def test_termination_stops_a_command_in_its_own_process_group(check, checkout, t
     wait_until(lambda: not Path("/proc", pid_file.read_text().strip()).exists(), "the command to exit")
 
 
+def test_second_signal_kills_a_stage_that_ignores_the_first(check, checkout, tools):
+    command = "trap 'echo >interrupted' INT; echo $$ >pid; while true; do tail -f /dev/null & wait; done"
+    variables = {"PATH": str(tools), "SECOND": command}
+    with subprocess.Popen([checkout / "scripts/check-release", "second"], env=variables) as process:
+        pid_file = checkout / "pid"
+        wait_until(lambda: pid_file.exists() and bool(pid_file.read_text()), "the stage to start")
+        process.terminate()
+        wait_until((checkout / "interrupted").exists, "the stage to be interrupted")
+        process.terminate()
+    assert process.returncode == 1
+    assert not Path("/proc", pid_file.read_text().strip()).exists()
+
+
 def test_matrix_stages_run_every_event_once(checkout, tools, program):
     # A stand-in for the module, which is slow to import.
     module = checkout / "pycluster/chaos/matrix/events.py"
