@@ -3,6 +3,7 @@
 import hashlib
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -77,6 +78,24 @@ def test_rotation_skips_the_backups_of_other_releases(backups: Path, claim: str,
             (backups / name / ".release").write_text(release)
     assert run(found, backups)[0] == 0
     assert sorted(each.name for each in backups.glob("*Z"))[:-1] == kept
+
+
+@pytest.mark.parametrize("purpose", ["backup", "restore"])
+def test_sigterm_stops_a_job_and_leaves_no_partial_backup(backups: Path, purpose: str) -> None:
+    objects = render(*RESTORE)
+    cron_job = objects["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]
+    found = cron_job if purpose == "backup" else job(objects, purpose)
+    (backups / "pycluster").write_text("#!/bin/sh\necho $$\nexec tail -f /dev/null\n")
+    command = found["spec"]["template"]["spec"]["containers"][0]["command"]
+    variables = {**os.environ, **environment(found), "BACKUPS": str(backups), "JOB_UID": "first"}
+    with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True) as shell:
+        assert shell.stdout is not None
+        child = Path("/proc", shell.stdout.readline().strip())
+        shell.terminate()
+    # PID 1 would ignore the signal, unless a trap turns it into this exit status.
+    assert shell.returncode == 128 + signal.SIGTERM
+    assert not child.exists()
+    assert list(backups.glob("*.new")) == []
 
 
 def test_backup_is_restored_once_per_attempt(backups: Path) -> None:

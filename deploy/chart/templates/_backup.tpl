@@ -27,7 +27,7 @@ spec:
       command:
         - sh
         - -c
-        - | {{- .script | nindent 10 }}
+        - | {{- print (.root.Files.Get "files/job_signals.sh") .script | nindent 10 }}
       env:
         - {name: BACKUPS, value: /backups}
         - {name: KEEP, value: {{ $values.backup.keep | quote }}}
