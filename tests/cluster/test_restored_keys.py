@@ -1,4 +1,4 @@
-"""A restore undoes no invalidation, and the backup of a full port fits that port."""
+"""A restore undoes no invalidation and no release of a lock, and the backup of a full port fits that port."""
 
 import random
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import run_command
 
 from pycluster.client import Cluster
-from pycluster.client.patterns import Cache, SemanticCache, SpreadKeys
+from pycluster.client.patterns import Cache, Lock, SemanticCache, SpreadKeys
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -111,6 +111,24 @@ def test_cached_values_are_restored_only_if_no_port_has_keys(
     assert cache.get("page") == "text"
 
 
+@pytest.mark.parametrize("mode", ["--missing", "--replace"])
+def test_released_lock_stays_free_and_held_lock_keeps_its_holder(
+    cluster: LocalCluster, client: Any, tmp_path: Path, mode: str
+) -> None:
+    with (
+        Lock(client, "free", ttl=TTL_S),
+        Lock(client, "held", ttl=TTL_S),
+        client.lock("plain-free", timeout=TTL_S),
+        client.lock("plain-held", timeout=TTL_S),
+    ):
+        run(cluster, "backup", tmp_path / "backup")
+    # Leaving the block raises an error if a lock has been lost.
+    with Lock(client, "held", ttl=TTL_S), client.lock("plain-held", timeout=TTL_S):
+        summary = restore(cluster, tmp_path / "backup", mode)
+        assert f"skipped {3 if mode == '--missing' else 6} lock keys" in summary
+        assert client.exists("free") + client.exists("{free}:held") + client.exists("plain-free") == 0
+
+
 def test_application_keys_with_similar_names_are_restored(
     cluster: LocalCluster, plain: Any, tmp_path: Path
 ) -> None:
@@ -121,6 +139,7 @@ def test_application_keys_with_similar_names_are_restored(
     for key, value in {
         "shop:tag:name": "sixteen letters!",
         "tag:count": 7,
+        "door": f"lock:{TOKEN} and more",
         "page:etag:home": TOKEN * 2,
         "cdc:{1}:orders:offset": "0/16B3748",
         "{0123456789ab}:cart": "book",
@@ -130,7 +149,7 @@ def test_application_keys_with_similar_names_are_restored(
     run(cluster, "backup", tmp_path / "backup")
     plain.flushall()
     plain.set("order", "paid")
-    assert restore(cluster, tmp_path / "backup", "--missing") == "9 keys restored"
+    assert restore(cluster, tmp_path / "backup", "--missing") == "10 keys restored"
 
 
 def fill(plain: Any, policy: str) -> None:

@@ -9,7 +9,12 @@ import attrs
 
 from pycluster.client import Cluster, ResponseError
 from pycluster.client.errors import NoAckError, OutOfMemoryError
-from pycluster.client.patterns.cache.dumped_keys import is_ambiguous_tag, is_cache_key, is_follower_key
+from pycluster.client.patterns.cache.dumped_keys import (
+    is_ambiguous_tag,
+    is_cache_key,
+    is_follower_key,
+    is_lock_key,
+)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
@@ -56,6 +61,7 @@ class RestoreCounts:
         already_present: already existed and were left unchanged.
         expired: skipped because they had expired.
         cache_keys: skipped because restoring them could undo an invalidation.
+        lock_keys: skipped because their locks may have been released, or may have a new holder.
         unmatched: skipped because they match no pattern.
         rejected: rejected because the target does not support their value.
         unconfirmed: sent, but neither acknowledged nor rejected.
@@ -72,6 +78,7 @@ class RestoreCounts:
     already_present: int = 0
     expired: int = 0
     cache_keys: int = 0
+    lock_keys: int = 0
     unmatched: int = 0
     rejected: int = 0
     unconfirmed: int = 0
@@ -88,7 +95,7 @@ class RestoreCounts:
     @property
     def processed_count(self) -> int:
         """The total number of keys processed."""
-        skipped = self.already_present + self.expired + self.cache_keys + self.unmatched
+        skipped = self.already_present + self.expired + self.cache_keys + self.lock_keys + self.unmatched
         return self.restored + skipped + self.rejected
 
 
@@ -99,7 +106,7 @@ class RestoreOptions:
     Attributes:
         matches: a predicate that selects keys, or None for all keys.
         replace: overwrite keys that already exist.
-        has_data: the cluster has keys, so cached values and tags are skipped.
+        has_data: the cluster has keys, so cached values, tags and locks are skipped.
         dry_run: count without changing anything.
     """
 
@@ -291,6 +298,8 @@ class _PartWorker:
                 counts.cache_keys += 1
                 if len(counts.ambiguous_keys) < REJECTIONS_MAX and is_ambiguous_tag(key, value):
                     counts.ambiguous_keys.append(f"{key!r:.100}".removeprefix("b"))
+            elif options.has_data and is_lock_key(value):
+                counts.lock_keys += 1
             else:
                 counts.replaced += reply == 1
                 counts.selected_bytes += size_bytes

@@ -329,4 +329,6 @@ def describe_counts(counts: RestoreCounts, *, dry_run: bool, has_data: bool = Fa
     if counts.cache_keys:
         text += f"; skipped {pluralize(counts.cache_keys, 'cache key')} that may have been invalidated"
         text += ", because the cluster has keys" if has_data else " by a PostgreSQL follower"
+    if counts.lock_keys:
+        text += f"; skipped {pluralize(counts.lock_keys, 'lock key')} that may have been released"
     return text

@@ -1,4 +1,4 @@
-"""Recognizes the keys of the caching patterns in a backup of any release. No I/O.
+"""Recognizes the keys of the caching patterns and of locks in a backup of any release. No I/O.
 
 Every invalidation deletes a tag or a value and leaves no tombstone, so restoring such a key could undo an
 invalidation. A key is recognized by its content, because applications may use similar names. The parts of a
@@ -11,6 +11,8 @@ import hashlib
 import re
 from typing import Final
 
+from pycluster.client.locks.plain_locking import TOKEN_PREFIX
+from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX
 from pycluster.client.patterns.values.envelope import HEADER_BYTES, MAGIC, PROTECTED_PREFIX, VERSION
 from pycluster.runtime.parsing.dump_payloads import TYPE_HASH, TYPE_HASH_LISTPACK, TYPE_STRING, string_start
 
@@ -24,6 +26,11 @@ _SEARCH_TAG_WORD: Final = re.compile(rb"(?<![A-Za-z])tag:.").search
 _MATCH_FOLLOWER_NAME: Final = re.compile(rb"cdc:\{\d+\}:[^:]+:").match
 _MATCH_SEMANTIC_NAME: Final = re.compile(rb"(?s)semantic:.*:[0-9a-f]{32}").fullmatch
 _MATCH_SPREAD_NAME: Final = re.compile(rb"(?s)\{([0-9a-f]{12})\}:(.*)").fullmatch
+_MATCH_LOCK_TOKEN: Final = re.compile(
+    rf"{LOCK_OWNER_PREFIX}[0-9a-f]{{16}}\*?|{TOKEN_PREFIX}[0-9a-f]{{16}}".encode()
+).fullmatch
+_LOCK_START_BYTES: Final = 33
+"""Longer than a lock's token."""
 _SPREAD_COPIES_MAX: Final = 256
 _LISTPACK_BYTES_MAX: Final = 1024 * 1024
 
@@ -45,6 +52,11 @@ def is_cache_key(key: bytes, payload: bytes, *, has_expiry: bool) -> bool:
         return True
     is_tag = bool(_MATCH_TAG_VERSION(start) and _SEARCH_TAG_NAME(key))
     return has_expiry and (is_tag or _is_spread_copy(key))
+
+
+def is_lock_key(payload: bytes) -> bool:
+    """Return whether a DUMP payload is a token that ``Lock`` or ``cluster.lock()`` has generated."""
+    return payload[0] == TYPE_STRING and bool(_MATCH_LOCK_TOKEN(string_start(payload, _LOCK_START_BYTES)))
 
 
 def is_ambiguous_tag(key: bytes, payload: bytes) -> bool:
