@@ -90,7 +90,7 @@ class ClientOptions:
         timeout_s: The timeout for a command, a pipeline or the wait for a connection, including redirects and
             retries.
         connect_timeout_s: The timeout for each round trip of opening a connection. It excludes the DNS
-            lookup.
+            lookup. An open connection survives a network fault of this duration.
         pool_size_max: The maximum number of connections per node. If all are in use, callers wait for a free
             connection until their timeout expires.
         retries_max: The maximum number of retries when a node is unreachable or loading, the cluster is

@@ -53,6 +53,7 @@ class Channel:
 
     __slots__ = (
         "__weakref__",
+        "_blackout_s",
         "_is_aborted",
         "_is_inherited",
         "_is_probing",
@@ -72,6 +73,7 @@ class Channel:
         self.used_at_ms = 0
         self.raw_socket: socket.socket = getattr(sock, "raw_socket", sock)
         self._socket, self._timeout_ms = sock, options.timeout_ms
+        self._blackout_s = min(options.connect_timeout_s, tcp.BLACKOUT_S_MAX)
         self._is_aborted = self._is_inherited = self._is_probing = False
         self._pushes: deque[list[Any]] | None = None
         self._parser = ReplyParser(decode=options.decode_responses)
@@ -241,8 +243,8 @@ class Channel:
             return
         if not self._is_probing:
             self._is_probing = True
-            tcp.set_keepalive(self.raw_socket, tcp.WAITING_KEEPALIVE_S)
-        if tcp.has_stopped_acknowledging(self.raw_socket):
+            tcp.start_probing(self.raw_socket, self._blackout_s)
+        if tcp.has_stopped_acknowledging(self.raw_socket, self._blackout_s):
             self.abort()
             raise ConnectionLostError(self.address, UNREACHABLE)
 
@@ -250,7 +252,7 @@ class Channel:
         """Return to the infrequent keepalive probes of an idle connection."""
         if self._is_probing:
             self._is_probing = False
-            tcp.set_keepalive(self.raw_socket, tcp.IDLE_KEEPALIVE_S)
+            tcp.set_keepalive(self.raw_socket, tcp.IDLE_KEEPALIVE)
 
     def fileno(self) -> int:
         """Return the socket's file descriptor."""

@@ -3,13 +3,15 @@
 A partition closes no connections, and both ends double their retransmission timeout while it lasts. A
 connection that survived a long partition would therefore stay silent long after the network had recovered.
 The client instead drops a connection that it is waiting on once the peer's kernel stops acknowledging. That
-kernel also acknowledges for a busy or suspended process, so a slow command is not affected.
+kernel also acknowledges for a busy or suspended process, so a slow command is not affected. A connection
+survives any blackout that is shorter than ``connect_timeout_s``.
 """
 
 from __future__ import annotations
 
 import contextlib
 import errno
+import math
 import socket
 import sys
 from typing import Final
@@ -18,22 +20,19 @@ DONT_WAIT: Final[int] = getattr(socket, "MSG_DONTWAIT", 0)
 CAN_MIX_BLOCKING_CALLS: Final = sys.platform == "linux" and DONT_WAIT != 0
 """Whether ``DONT_WAIT`` makes any call on a blocking socket non-blocking. macOS ignores it for ``send``."""
 
-IDLE_KEEPALIVE_S: Final = (60, 15)
-"""The idle time before a keepalive probe, and the interval between probes.
+IDLE_KEEPALIVE: Final = (60, 15, 3)
+"""The seconds before the first probe and between probes, and the unanswered probes that drop a connection.
 
 Firewalls drop idle connections, some after four minutes.
 """
-WAITING_KEEPALIVE_S: Final = (1, 1)
-"""The keepalive idle time and probe interval while a caller is waiting on the connection."""
-KEEPALIVE_PROBES: Final = 3
-"""The number of unanswered probes after which the kernel drops a connection."""
+BLACKOUT_S_MAX: Final = 60
 
 REACHABILITY_CHECK_MS: Final = 1_000
 """How long a connection waits for data before each reachability check."""
 STALL_MS: Final = 1_000
 """How long a transfer may pause before a fail-fast caller abandons it."""
-RETRANSMISSIONS_MAX: Final = 3
-"""On a LAN, the next retransmission comes after 3 s, and the one after it only after 6 s."""
+RETRANSMISSIONS_MIN: Final = 4
+"""On a LAN, retransmission ``n`` is sent ``(2**n - 1) / 5`` seconds after the data, so this one after 3 s."""
 UNREACHABLE_ERRORS: Final = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETRESET)
 """The errors with which the kernel drops a connection to an unreachable peer."""
 
@@ -59,12 +58,17 @@ def set_options(sock: socket.socket) -> None:
     """Set the options of a new TCP connection."""
     _set_option(sock, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     _set_option(sock, socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    set_keepalive(sock, IDLE_KEEPALIVE_S)
+    set_keepalive(sock, IDLE_KEEPALIVE)
 
 
-def set_keepalive(sock: socket.socket, times_s: tuple[int, int]) -> None:
-    """Set the idle time and the interval of keepalive probes, as far as the operating system supports it."""
-    for option, value in zip(_KEEPALIVE_OPTIONS, (*times_s, KEEPALIVE_PROBES), strict=True):
+def start_probing(sock: socket.socket, blackout_s: float) -> None:
+    """Probe every second, so that the kernel drops the connection after ``blackout_s`` plus 3 s."""
+    set_keepalive(sock, (1, 1, math.ceil(blackout_s) + 2))
+
+
+def set_keepalive(sock: socket.socket, values: tuple[int, int, int]) -> None:
+    """Set the values that ``IDLE_KEEPALIVE`` describes, as far as the operating system supports them."""
+    for option, value in zip(_KEEPALIVE_OPTIONS, values, strict=True):
         if option is not None:
             _set_option(sock, socket.IPPROTO_TCP, option, value)
 
@@ -76,13 +80,14 @@ def _set_option(sock: socket.socket, level: int, option: int, value: int) -> Non
         sock.setsockopt(level, option, value)
 
 
-def has_stopped_acknowledging(sock: socket.socket) -> bool:
-    """Return whether the peer has stopped acknowledging data. Always False on systems other than Linux.
+def has_stopped_acknowledging(sock: socket.socket, blackout_s: float) -> bool:
+    """Return whether even a retransmission after ``blackout_s`` is unacknowledged. False except on Linux.
 
     Keepalive does not cover this case, because the kernel sends no probes while it has data to deliver.
     ``TCP_USER_TIMEOUT`` would also drop the connection to a busy node whose receive buffer is full.
     """
     if _TCP_INFO is None:
         return False
-    _state, _congestion_state, retransmissions, probes = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, 4)
-    return max(retransmissions, probes) > RETRANSMISSIONS_MAX
+    retransmissions, probes, backoff = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, 5)[2:]
+    unanswered = max(retransmissions, probes if backoff else 0)  # only window probes back off
+    return unanswered >= max(RETRANSMISSIONS_MIN, math.ceil(5 * blackout_s).bit_length())

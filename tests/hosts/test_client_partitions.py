@@ -1,7 +1,8 @@
-"""The client replaces the connections that a partition has silenced, instead of waiting out TCP backoff."""
+"""The client waits out a short blackout, and replaces the connections that a partition has silenced."""
 
 import contextlib
 import queue
+import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from threading import Event
@@ -12,7 +13,11 @@ from hosts.machines import PORT, Host
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
+from pycluster.client import Cluster
 from pycluster.client.events import Retried
+
+BLACKOUT_S = 5.0
+"""Longer than a connection survives with the default `connect_timeout_s`."""
 
 
 def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts: tuple[Host, ...], lan: Lan) -> None:
@@ -68,3 +73,31 @@ def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts: tuple[Hos
         partition.close()
     for result in results:
         result.result()
+
+
+def test_connections_survive_a_blackout_within_the_connect_timeout(hosts: tuple[Host, ...], lan: Lan) -> None:
+    host, machine = hosts[0], lan.machines[-1]
+    host.up("--nodes", "1", "--replicas", "0")
+    admin, events = host.node(), list[object]()
+    settings = {
+        "timeout_s": 3 * WAIT_TIMEOUT_S,
+        "connect_timeout_s": 3 * BLACKOUT_S,
+        "on_event": events.append,
+    }
+    with contextlib.ExitStack() as stack:
+        threads = stack.enter_context(ThreadPoolExecutor(2))
+        with machine.in_namespace():
+            client = stack.enter_context(
+                Cluster(host.machine.address, PORT, **settings, **host.cluster_options)
+            )
+            subscriber = stack.enter_context(client.pubsub(ignore_subscribe_messages=True))
+            subscriber.subscribe("news")
+            assert client.publish("other", "before") == 0
+        # The subscriber sends keepalive probes, and the publisher retransmits its command.
+        received = threads.submit(subscriber.get_message, timeout=2 * WAIT_TIMEOUT_S)
+        with lan.isolate(machine):
+            published = threads.submit(client.publish, "other", "during")
+            assert admin.publish("news", "during") == 1
+            time.sleep(BLACKOUT_S)
+        message = received.result()
+        assert (published.result(), message and message["data"], events) == (0, b"during", [])
