@@ -68,5 +68,5 @@ class Store:
 
     def invalidate(self, names: Sequence[str]) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
-        yield from Tags.of(self.prefix, names).invalidate()
+        yield from Tags.of(self.prefix, names, is_stored=False).invalidate()
         self.flights.forget()

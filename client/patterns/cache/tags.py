@@ -60,8 +60,8 @@ class Tags:
             self.read_commands.append(check.command)
 
     @classmethod
-    def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"") -> Tags:
-        """Validate and deduplicate tag names. Raises UsageError."""
+    def of(cls, prefix: str, names: Iterable[str], variant: bytes = b"", *, is_stored: bool = True) -> Tags:
+        """Validate and deduplicate tag names. Only a stored list has a size limit. Raises UsageError."""
         if isinstance(names, str):
             raise UsageError(f"tags must be a list of names, not a string; use [{names!r}]")
         names, size = tuple(names), len(variant)
@@ -69,7 +69,7 @@ class Tags:
             if not isinstance(name, str) or not name or "\n" in name:
                 raise UsageError(f"invalid tag {name!r}: a tag must be a non-empty, single-line string")
             size += 4 * len(name) + VERSION_LENGTH + 1  # at most four UTF-8 bytes per character
-        if size > TAG_LIST_BYTES_MAX:
+        if is_stored and size > TAG_LIST_BYTES_MAX:
             raise UsageError(
                 f"too many tags: {len(names)} tags take up to {size} bytes, and the limit is "
                 f"{TAG_LIST_BYTES_MAX}"

@@ -204,22 +204,25 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             async for name in driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type):
                 yield key_text(name)
 
-    def _start_deletion(self, pattern: str | KeyPattern) -> KeyDeletion:
+    def _start_deletion(self, pattern: str | KeyPattern, type: str | None) -> KeyDeletion:
         is_incomplete = isinstance(pattern, KeyPattern) and pattern.is_incomplete
         other_caches = _configured_key_patterns(self._config.urls) if is_incomplete else []
-        return KeyDeletion(pattern, self._values, self.make_key, other_caches)
+        return KeyDeletion(pattern, self._values, self.make_key, other_caches, type)
 
     def _delete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
         if not self.enabled:
             return 0
-        deletion = self._start_deletion(pattern)
-        with self._suppress_outages():
-            for key in self._scan(deletion.glob, itersize, type):
-                if deletion.add(key):
-                    self.run(deletion.delete_batch())
-            self.run(deletion.delete_batch())
+        deletion, client = self._start_deletion(pattern, type), self._client
+        if not (self._ignore_exceptions and client.breaker.is_open):
+            with self._suppress_outages():
+                for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
+                    if deletion.add(key_text(key)):
+                        self.run(deletion.delete_batch())
+                self.run(deletion.delete_batch())
+                return deletion.finish()
+        self.run(deletion.delete_from_available_shards(client.breaker))
         return deletion.finish()
 
     async def _adelete_matching(
@@ -228,12 +231,15 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         if not self.enabled:
             return 0
         driver = CLIENTS.async_driver(self._config)
-        deletion = self._start_deletion(pattern)
-        with self._suppress_outages():
-            async for key in self._ascan(deletion.glob, itersize, type):
-                if deletion.add(key):
-                    await driver.run(deletion.delete_batch())
-            await driver.run(deletion.delete_batch())
+        deletion, client = self._start_deletion(pattern, type), driver.client
+        if not (self._ignore_exceptions and client.breaker.is_open):
+            with self._suppress_outages():
+                async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
+                    if deletion.add(key_text(key)):
+                        await driver.run(deletion.delete_batch())
+                await driver.run(deletion.delete_batch())
+                return deletion.finish()
+        await driver.run(deletion.delete_from_available_shards(client.breaker))
         return deletion.finish()
 
 

@@ -81,12 +81,12 @@ class CachingBackend(Backend):
 
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
-        invalid = Tags.of(self._values.tag_prefix, (tag, *tags))
+        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
         self._run("", self._values.invalidate(invalid), None)
 
     async def ainvalidate(self, tag: str, *tags: str) -> None:
         """Async version of :meth:`invalidate`."""
-        invalid = Tags.of(self._values.tag_prefix, (tag, *tags))
+        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
         await self._arun("", self._values.invalidate(invalid), None)
 
 

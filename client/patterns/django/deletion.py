@@ -6,14 +6,22 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from pycluster.client.commands.scan import ScanCursor
 from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
-from pycluster.client.patterns.django.plain_values import PlainValues, is_encoded_value, is_integer
-from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
-from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request
+from pycluster.client.patterns.django.plain_values import (
+    PlainValues,
+    is_encoded_value,
+    is_integer,
+    is_lock_token,
+)
+from pycluster.client.patterns.steps.keys import key_text
+from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
+from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
+from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
 
 DELETE_BATCH_SIZE: Final = 1_000
@@ -37,6 +45,7 @@ class KeyDeletion:
         values: Reads the values.
         make_key: Returns the full key for a key.
         other_caches: The keys of other caches, which are not recognised by their values.
+        type: The only data type to delete, if any.
     """
 
     def __init__(
@@ -45,10 +54,12 @@ class KeyDeletion:
         values: PlainValues,
         make_key: Callable[[str], str],
         other_caches: Sequence[KeyPattern],
+        type: str | None = None,
     ) -> None:
         self._pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         self.glob: Final = self._pattern.glob
         self._values, self._make_key, self._other_caches = values, make_key, other_caches
+        self._type = type
         self._matched: list[str] = []
         self._unmatched: list[str] = []
         self._ambiguous: str | None = None
@@ -68,6 +79,21 @@ class KeyDeletion:
         replies = yield from self._values.delete(keys)
         # The parts of large values do not count.
         self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
+
+    def delete_from_available_shards(self, breaker: CircuitBreaker) -> Steps[None]:
+        """Scan each shard separately, so that an outage drops only the deletions of the failed shards."""
+        yield from is_available(breaker, self.glob)  # a probe also loads the slot table
+        for shard_key in breaker.shard_keys():
+            steps = self._delete_from_shard(shard_key)
+            yield from OutagePolicy(breaker, "allow").run_with_fallback(shard_key, steps, lambda _: None)
+
+    def _delete_from_shard(self, shard_key: str) -> Steps[None]:
+        self._matched, self._unmatched = [], []  # left by a failed scan
+        cursor = ScanCursor(self.glob, DELETE_BATCH_SIZE, self._type)
+        while (args := cursor.next_command()) is not None:
+            for key in cursor.advance((yield Send(read_request(*args).replace(key=shard_key)))):
+                self.add(key_text(key))
+            yield from self.delete_batch()
 
     def _take_batch(self) -> Steps[list[str]]:
         """Return the keys to delete."""
@@ -111,11 +137,7 @@ def _may_be_lock(key: str, start: bytes | None) -> bool:
         return False
     if is_integer(start):
         return len(start) == _FENCING_TOKEN_DIGITS and _MATCH_FENCE_KEY(encode(key)) is not None
-    return (
-        not start
-        or start.startswith((LOCK_OWNER_PREFIX.encode(), _MARKER_PREFIX))
-        or is_redis_py_lock_token(start)
-    )
+    return not start or start.startswith(_MARKER_PREFIX) or is_lock_token(start)
 
 
 def _find_custom_locks(keys: Sequence[Any]) -> Steps[set[Any]]:

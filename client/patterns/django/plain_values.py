@@ -320,7 +320,7 @@ class PlainValues:
         """Delete a value that :meth:`get` treats as missing, and return the reply to another ``SET NX``."""
         try:
             raw = yield Send(read_request("GET", key))
-            if raw is None or raw.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(raw):
+            if raw is None or is_lock_token(raw):
                 return False
             if (yield from self._decode_value(key, raw, MISSING)) is not MISSING:
                 return False
@@ -375,13 +375,15 @@ class PlainValues:
         return None if ttl_ms == -1 else max(0, ttl_ms)
 
     def exists(self, key: str) -> Steps[bool]:
-        """Return whether the key exists, unless its value has been invalidated."""
+        """Return whether the key exists, unless its value has been invalidated or has a foreign format."""
         check_plain_read(key)
         try:
             start = yield Send(_read_start(key))
         except WrongTypeError:
             return True
-        return bool((yield from self._read_valid_entry(key)) if _may_be_invalid(start) else start)
+        if not start or self._is_plain(start) or is_lock_token(start):
+            return bool(start)
+        return bool((yield from self._read_valid_entry(key)))
 
     def _read_valid_entry(self, key: str) -> Steps[Entry | None]:
         raw = yield Send(read_request("GET", key))
@@ -470,6 +472,11 @@ def is_encoded_value(start: bytes) -> bool:
 def is_integer(start: bytes) -> bool:
     """Return whether a string's first bytes are a complete integer."""
     return len(start) <= _INTEGER_BYTES_MAX and start.removeprefix(b"-").isdigit()
+
+
+def is_lock_token(start: bytes) -> bool:
+    """Return whether a string's first bytes are the token of a ``Lock``, or of a lock in redis-py's style."""
+    return start.startswith(LOCK_OWNER_PREFIX.encode()) or is_redis_py_lock_token(start)
 
 
 def _read_through_copies(near: SharedNearCache, keys: Iterable[str]) -> Steps[Iterable[Any]]:

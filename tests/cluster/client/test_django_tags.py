@@ -14,6 +14,7 @@ from django.test import RequestFactory
 from support.ports import free_port
 
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.patterns import Cache
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.errors import LoadTimeoutError
@@ -38,6 +39,16 @@ def test_value_with_an_invalidated_tag_is_missing_for_every_method(cache: Cluste
     assert not cache.set("a", "other", xx=True)
     assert cache.add("a", "other")
     assert cache.get("a") == "other"
+
+
+def test_invalidate_accepts_more_tags_than_a_value_can_have(cache: ClusterCache) -> None:
+    tags = [f"user:{number}" for number in range(2_000)]
+    cache.set("a", "text", tags=tags[-1:])
+    cache.invalidate(*tags)
+    assert cache.get("a") is None
+    Cache(cache._client).invalidate(*tags)
+    with pytest.raises(UsageError, match="too many tags"):
+        cache.set("a", "text", tags=tags)
 
 
 def test_persist_extends_the_lifetime_of_the_tags(cache: ClusterCache) -> None:

@@ -126,9 +126,9 @@ def shards(
 
 
 @contextlib.contextmanager
-def django_caller(address: object, is_async: bool) -> Iterator[Callable[..., Any]]:
+def django_caller(address: object, is_async: bool, **options: Any) -> Iterator[Callable[..., Any]]:
     """Yield a function that calls the methods of a cache with ``ignore_exceptions``."""
-    cache = ClusterCache(f"redis://{address}", {"OPTIONS": {"ignore_exceptions": True}})
+    cache = ClusterCache(f"redis://{address}", {"OPTIONS": {"ignore_exceptions": True, **options}})
 
     def call(name: str, *args: Any, **kwargs: Any) -> Any:
         result = getattr(cache, "a" * is_async + name)(*args, **kwargs)
@@ -152,6 +152,26 @@ def test_batches_skip_only_the_failed_shard(shards: Any, is_async: bool) -> None
         assert (good.count(b"SET", b":1:{bar}", b"2"), good.count(b"UNLINK", b":1:{bar}")) == (1, 2)
         call("invalidate", BAD, GOOD)
         assert good.received[-1][1].endswith(b"tag:{bar}")
+        assert not bad.received
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("method", ["clear", "delete_pattern"])
+def test_pattern_deletion_skips_only_the_failed_shard(shards: Any, method: str, is_async: bool) -> None:
+    good, bad = shards
+    key, reply_to = b":1:" + BAD.encode(), good.script
+    # A scan starts with the first shard.
+    good.slots = bad.slots = slots_reply(bad.address, good.address)
+    bad.script = reply_sequence(b"-CLUSTERDOWN Hash slot not served\r\n")
+    replies = {b"SCAN": b"*2\r\n$1\r\n0\r\n*1\r\n$8\r\n%b\r\n" % key, b"EXISTS": b":1\r\n"}
+    replies |= dict.fromkeys((b"INFO", b"CLUSTERSCAN"), b"-CLUSTERDOWN Hash slot not served\r\n")
+    good.script = lambda command: replies.get(command[0]) or reply_to(command)
+    with django_caller(good.address, is_async, retries_max=0) as call:
+        # The first call opens the circuit breaker.
+        for count in (1, 2):
+            bad.received.clear()
+            call(method, *(["*"] if method == "delete_pattern" else []))
+            assert good.count(b"UNLINK", key) == count
         assert not bad.received
 
 
