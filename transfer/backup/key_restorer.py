@@ -9,18 +9,18 @@ import attrs
 
 from pycluster.client import Cluster, ResponseError
 from pycluster.client.errors import NoAckError, OutOfMemoryError
-from pycluster.client.patterns.cache.dumped_keys import (
-    is_ambiguous_tag,
-    is_cache_key,
-    is_follower_key,
-    is_lock_key,
-)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
 from pycluster.transfer.backup.dump_file import Record
+from pycluster.transfer.backup.dumped_keys import (
+    is_ambiguous_tag,
+    is_cache_key,
+    is_follower_key,
+    is_lock_key,
+)
 from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.sources import ALL_SLOTS
