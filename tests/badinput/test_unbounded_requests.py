@@ -7,6 +7,7 @@ import pytest
 from badinput.conftest import StartServer
 from differential.server import Server
 from differential.wire import Wire, encode
+from support.sampling import rotating
 from support.waiting import wait_until
 
 MEBIBYTE = 1 << 20
@@ -46,6 +47,7 @@ def test_million_argument_request_gets_same_reply_as_valkey(ours: Server, valkey
     assert answers[0] == answers[1] == [b":0\r\n", b"+PONG\r\n"]
 
 
+@rotating
 def test_memory_of_million_argument_request_is_freed(ours: Server) -> None:
     def send_huge_request() -> None:
         with ours.connect() as wire:

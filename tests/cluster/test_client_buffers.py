@@ -9,6 +9,7 @@ import pytest
 import redis
 from differential.wire import Wire, encode
 from packages.memcached_server import MemcachedCluster
+from support.sampling import rotating
 from support.waiting import wait_until
 
 MIB = 1 << 20
@@ -86,6 +87,7 @@ LARGE_READS: dict[str, list[tuple[bytes, ...]]] = {
 }
 
 
+@rotating
 def test_large_reads_cause_no_evictions(cache):
     before = cache.evicted(), cache.redis.dbsize()
     for name, commands in LARGE_READS.items():

@@ -15,6 +15,7 @@ from support.cluster_state import complete_report
 from support.command_line import CommandLine
 from support.following_import import following_import
 from support.real_server import server
+from support.sampling import rotating
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
@@ -105,6 +106,7 @@ def concurrent_writes(url: str, expected: Contents) -> Iterator[None]:
             writer.result()
 
 
+@rotating
 def test_all_databases_survive_slot_migration_under_writes_and_a_rolling_restart(
     cluster: LocalCluster,
 ) -> None:

@@ -15,6 +15,7 @@ from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.privileges import can_raise_hard_limits
 from support.retries import NO_RETRY
+from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
@@ -281,6 +282,7 @@ def test_start_applies_a_changed_password_but_no_revoked_one(
     assert_only_password("fourth")
 
 
+@rotating
 @pytest.mark.skipif(can_raise_hard_limits(), reason="the node would raise its open file limit")
 def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandLine) -> None:
     port = find_free_port_range(2)

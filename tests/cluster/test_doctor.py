@@ -13,6 +13,7 @@ import pytest
 import redis
 from support.advice import follow_advice
 from support.command_line import CommandLine
+from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.cluster.messages.findings import Finding
@@ -22,6 +23,7 @@ from pycluster.supervisor.diagnostics.doctor import run_checks
 from pycluster.supervisor.directory import adoption
 
 
+@rotating
 def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:

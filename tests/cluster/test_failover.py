@@ -14,6 +14,7 @@ import trio
 from support.advice import follow_advice
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
+from support.sampling import rotating
 from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -311,6 +312,7 @@ def test_rolling_restart_replaces_all_processes_without_data_loss(
     assert [client.get(key) for key in keys] == keys
 
 
+@rotating
 def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> None:
     port = find_free_port_range(6)
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")

@@ -10,6 +10,7 @@ import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S
 from support.processes import running
+from support.sampling import rotating
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor import LocalCluster
@@ -115,6 +116,7 @@ def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None
     assert wait_for_exit(nodes, timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
+@rotating
 def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\npycluster_nodes = 2\npycluster_replicas = 1\n")
     # Keep the subprocess away from the ports that other workers have chosen but not bound yet.

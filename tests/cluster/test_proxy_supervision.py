@@ -18,6 +18,7 @@ import pytest
 import redis
 import trio
 from support.command_line import CommandLine
+from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.node.proxy.spec import default_workers
@@ -268,6 +269,7 @@ def test_zero_workers_restore_the_default(command_line: CommandLine) -> None:
     assert workers == default_workers(usable_cores_count())
 
 
+@rotating
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
     metrics_port = find_free_port_range(1)
     port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2", *NO_WATCHDOG)

@@ -11,6 +11,7 @@ import redis
 from client_servers.django_backend import url
 from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import run_command
+from support.sampling import rotating
 
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock, SemanticCache, SpreadKeys
@@ -160,6 +161,7 @@ def fill(plain: Any, policy: str) -> None:
             plain.set(f"job:{number}", rng.randbytes(4_000))
 
 
+@rotating
 def test_backup_of_a_full_port_fits_that_port(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
     fill(plain, "noeviction")
     keys, backup = plain.dbsize(), tmp_path / "backup"

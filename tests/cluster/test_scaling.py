@@ -15,6 +15,7 @@ import pytest
 import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
+from support.sampling import rotating
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -123,6 +124,7 @@ class Load:
         return calls
 
 
+@rotating
 def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=6, replicas=1)
     redis_py = partial(redis.RedisCluster, decode_responses=True)

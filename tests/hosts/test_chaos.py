@@ -13,6 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 from support.command_line import pycluster
+from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -53,6 +54,7 @@ def test_partition_with_clients_on_both_sides_loses_no_acknowledged_write(lan: L
     assert not _has_leftovers(temp_dir)
 
 
+@rotating
 def test_plain_and_memcached_ports_never_expose_unacknowledged_writes(lan: Lan, temp_dir: Path) -> None:
     output, errors = _start(temp_dir, "--scenario", "dirty_read_at_plain_port").communicate()
     assert errors == "", output

@@ -13,6 +13,7 @@ import redis
 from hosts.checklist import APPLICATION_LOGIN
 from hosts.machines import PORT, Host, wait_for_replicas
 from support.retries import NO_RETRY
+from support.sampling import rotating
 from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -56,6 +57,7 @@ def has_received_a_message(publisher: Any, subscriber: Any) -> bool:
     return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
 
 
+@rotating
 def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_resync(
     lan: Lan, pair: tuple[Host, Host]
 ) -> None:

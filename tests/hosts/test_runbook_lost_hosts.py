@@ -6,6 +6,7 @@ import pytest
 from hosts.machines import Host, running_witness, wait_for_replicas, wait_for_voters
 from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
+from support.sampling import rotating
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
@@ -47,6 +48,7 @@ def restore_and_finish(runbook: Runbook, restore: str, lost_slots: int, *hosts: 
     runbook.finish(*hosts)
 
 
+@rotating
 @pytest.mark.parametrize("is_rerun", [True, pytest.param(False, marks=pytest.mark.extended)])
 def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_rerun: bool) -> None:
     first, second, *_ = runbook.hosts

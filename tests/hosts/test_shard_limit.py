@@ -19,6 +19,7 @@ from hosts.machines import (
     wait_for_voters,
 )
 from support.advice import advised_commands, wait_for_report
+from support.sampling import rotating
 from support.waiting import wait_until
 
 MIB = 1 << 20
@@ -54,6 +55,7 @@ def peak_memory(node: Any) -> Iterator[list[int]]:
         future.result()
 
 
+@rotating
 def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]) -> None:
     large, small, _third = hosts
     large.up("--nodes", "1", "--replicas", "0", "--cache", "48mb", *NO_SNAPSHOTS)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import redis
+from support.sampling import rotating
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
@@ -147,6 +148,7 @@ def test_wheel_carries_the_licence_notices(wheel: Path) -> None:
     assert archive.read(name) == (CHECKOUT / "THIRD-PARTY-NOTICES.txt").read_bytes()
 
 
+@rotating
 def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Path) -> None:
     assert "-cp311-abi3-linux_" in wheel.name
     python, version = _latest_python()

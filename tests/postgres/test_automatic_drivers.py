@@ -18,6 +18,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 from support.followed_shop import COUNTER, INCREMENT, Order, assert_not_cached
+from support.sampling import rotating
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.client import AsyncCluster
@@ -232,6 +233,7 @@ def test_process_with_another_database_neither_reads_nor_stores_values(shop, cac
     assert run_program(shop, cache_cluster, url, driver, unnamed)[0] == "[0, 0, 0] 3"
 
 
+@rotating
 def test_database_of_the_same_name_on_another_server_is_not_cached(shop, cache_cluster, caplog):
     name, url = shop.database.name, shop.url("psycopg")
     with PostgresServer() as server:

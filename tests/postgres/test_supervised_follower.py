@@ -17,6 +17,7 @@ from support.advice import advised_commands, follow_advice, wait_for_report, wai
 from support.command_line import CommandLine, pycluster
 from support.forked_commands import run_command
 from support.processes import running
+from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.postgres import PostgresServer
@@ -116,6 +117,7 @@ def test_follower_is_restarted_resumed_adopted_and_remembered(host: Host, dsn: s
     assert not host.cli.directory.follower_settings_file.exists()
 
 
+@rotating
 @pytest.mark.timeout(600)
 def test_working_follower_runs_until_its_successor_is_following(
     host: Host, dsn: str, postgres: PostgresServer

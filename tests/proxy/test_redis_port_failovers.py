@@ -9,6 +9,7 @@ from proxy import load
 from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands
 from proxy.redis_port import call, client_fields, read_until, send
+from support.sampling import rotating
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
@@ -215,6 +216,7 @@ def test_kill_is_not_confirmed_until_the_replica_has_it(cluster: ProxiedCluster,
         assert killed.frames(1) == [CLOSED]
 
 
+@rotating
 def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluster, port: int) -> None:
     def increment() -> object:
         with client.pipeline(transaction=True) as transaction:

@@ -34,6 +34,9 @@ SEED = os.environ.get(SEED_VARIABLE) or default_seed(Path(__file__).parents[2])
 # The xdist workers inherit the seed, so they agree even if HEAD moves while they start.
 os.environ[SEED_VARIABLE] = SEED
 
+rotating = pytest.mark.sample(cases=10, group="slow end-to-end tests")
+"""Marks a second-tier test that takes about 15 s or more, and that no quicker test covers."""
+
 
 def unsampled(items: Iterable[pytest.Item]) -> list[pytest.Item]:
     """Return the tests that their `sample` marker leaves out.

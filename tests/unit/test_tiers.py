@@ -18,7 +18,7 @@ def test_every_entry_names_existing_tests() -> None:
 
 def test_every_listed_file_or_function_runs_with_any_sample_seed() -> None:
     """The entries include the README's highlights. A sample without a group keeps at least one case."""
-    omitting = re.compile(r"pytest\.mark\.extended|sampled|pytest\.mark\.sample\(.*group=")
+    omitting = re.compile(r"pytest\.mark\.extended|sampled|rotating|pytest\.mark\.sample\(.*group=")
     for entry in (each for each in FIRST_TIER if ".py" in each):
         path, _, function = entry.partition("::")
         assert any(

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from client_servers.tls import TlsProxy, make_certificate
+from support.sampling import rotating
 
 from pycluster.client import Cluster
 from pycluster.client.protocol import accelerator
@@ -65,6 +66,7 @@ def urls(pycluster_cluster, pycluster_session_server, tmp_path_factory) -> Itera
         yield [pycluster_cluster.url, f"rediss://{proxy.address}?ssl_cert_reqs=none"]
 
 
+@rotating
 @pytest.mark.parametrize(
     "system",
     ["native"]

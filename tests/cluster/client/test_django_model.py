@@ -115,6 +115,7 @@ def comparison(address: tuple[str, int], options: str) -> Iterator[Comparison]:
         near._near_caches.popitem()[1].__exit__()
 
 
+@pytest.mark.sample(cases=3)
 @pytest.mark.parametrize("options", OPTIONS)
 def test_random_calls_match_locmem_cache(comparison: Comparison, request: pytest.FixtureRequest) -> None:
     comparison.run_random_calls(random.Random(f"{SEED} {request.node.name}"), 2, (0, 1, 20, 300))

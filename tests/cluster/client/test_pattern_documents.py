@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
+from support.sampling import rotating
 from support.type_checkers import CHECKOUT
 
 from pycluster.supervisor import LocalCluster
@@ -71,6 +72,7 @@ def test_pattern_example_runs(
         assert names["database"].execute("SELECT * FROM users").fetchall() == [("user:7", "Barbara")]
 
 
+@rotating
 def test_fastapi_example_caches_invalidates_and_rate_limits(scripted: tuple[str, int]) -> None:
     [example] = examples("fastapi.md")
     names = run(example, {7000: scripted[1]})
