@@ -383,7 +383,8 @@ class PlainValues:
             return True
         if not start or self._is_plain(start) or is_lock_token(start):
             return bool(start)
-        return bool((yield from self._read_valid_entry(key)))
+        entry = yield from self._read_valid_entry(key)
+        return entry is not None and self.values.codec.can_load(entry.code)
 
     def _read_valid_entry(self, key: str) -> Steps[Entry | None]:
         raw = yield Send(read_request("GET", key))

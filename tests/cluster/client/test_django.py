@@ -391,7 +391,7 @@ def test_value_in_a_foreign_format_is_treated_as_a_miss(
         assert [plain.get(name, "default") for name in names] == ["default"] * 4
         assert plain.get_many(names) == {}
         assert len(caplog.records) == 8
-        assert ["foreign" in plain, "lock" in plain] == [False, True]
+        assert [name in plain for name in names] == [False, False, True, True]
         assert [plain.get_or_set(name, "new", 60) for name in names] == ["new"] * 4
         assert plain.get_many(names) == {"before": "new", "foreign": "new"}
         assert not plain.add("before", "newer")
