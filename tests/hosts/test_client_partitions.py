@@ -79,7 +79,7 @@ def test_connections_survive_a_blackout_within_the_connect_timeout(hosts: tuple[
     host, machine = hosts[0], lan.machines[-1]
     host.up("--nodes", "1", "--replicas", "0")
     admin, events = host.node(), list[object]()
-    settings = {
+    settings: dict[str, Any] = {
         "timeout_s": 3 * WAIT_TIMEOUT_S,
         "connect_timeout_s": 3 * BLACKOUT_S,
         "on_event": events.append,
