@@ -27,7 +27,8 @@ from pycluster.supervisor.processes.process import wait_for_exit
 
 TIMEOUT_S = 60
 SPARE_PORTS = 6
-DISK_BYTES = 64_000_000
+DISK_BYTES = 512_000_000
+"""Holds the files of any plan, so that only the state `full` fills the disk."""
 LOGGED_OUTPUT_MAX, LOGGED_ARG_MAX = 300, 60
 LAG_BYTES, VALUE_BYTES = 24_000_000, 1_000_000
 NODE_TIMEOUT = ("--cluster-node-timeout", "30000")
