@@ -20,6 +20,10 @@ RESULTS: Final = Path("build/release-check")
 LOG_LINES_SHOWN: Final = 40
 STOP_TIMEOUT_S: Final = 120
 """How long an interrupted stage may take to stop its clusters."""
+STOP_SIGNALS: Final = {signal.SIGINT, signal.SIGTERM} | (
+    # Keep the effect of nohup.
+    set() if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN else {signal.SIGHUP}
+)
 SKIP_LINE: Final = re.compile(r"\s*([\w-]+: )?skipped\b", re.IGNORECASE)
 """Matches the line with which pytest, the matrix or a script reports a skip."""
 NOT_APPLICABLE: Final = (
@@ -82,16 +86,7 @@ def _run(program: str, stage: str, commit: str) -> None:
     log, begin = RESULTS / f"{stage}.log", time.monotonic()
     print(f"=== {stage} (output in {log})")
     _save(stage, Record(commit, "unfinished"))
-    # A pipe would stay open for as long as any process that a failed stage leaves behind.
-    with log.open("wb") as file:
-        process = subprocess.Popen(
-            [program, stage], stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=True
-        )
-    try:
-        status = process.wait()
-    except KeyboardInterrupt:
-        _stop_stage(process)
-        raise
+    status = _run_process([program, stage], log)
     lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     skips = [line for line in lines if SKIP_LINE.match(line) and not line.endswith(NOT_APPLICABLE)]
     if status:
@@ -106,15 +101,41 @@ def _run(program: str, stage: str, commit: str) -> None:
     print(*(lines[-LOG_LINES_SHOWN:] if status else skips), f"{stage}: {result}", sep="\n")
 
 
-def _stop_stage(process: subprocess.Popen[bytes]) -> None:
-    """Interrupt a stage. Kill it if it has not exited in time, or after a second signal."""
+def _run_process(argv: list[str], log: Path) -> int:
+    """Run a stage in its own session and return its exit status. Stop it and raise after a signal."""
+    # The signals stay pending until they are awaited. A handler could interrupt Popen and orphan the stage.
+    awaited = {signal.SIGCHLD, *STOP_SIGNALS}
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
     try:
-        _signal_session(process.pid, signal.SIGINT)
-        process.wait(STOP_TIMEOUT_S)
-    except (subprocess.TimeoutExpired, KeyboardInterrupt):
-        print("killing the stage, which may leave its clusters running")
-        _signal_session(process.pid, signal.SIGKILL)
-        process.wait()
+        # A pipe would stay open for as long as any process that a failed stage leaves behind.
+        with log.open("wb") as file:
+            process = subprocess.Popen(
+                argv,
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=file,
+                start_new_session=True,
+                preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_SETMASK, mask),
+            )
+        while (status := process.poll()) is None:
+            if signal.sigwait(awaited) != signal.SIGCHLD:
+                _stop_stage(process, awaited)
+                raise KeyboardInterrupt
+        return status
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _stop_stage(process: subprocess.Popen[bytes], awaited: set[signal.Signals]) -> None:
+    """Interrupt a stage. Kill it if it has not exited in time, or after a second signal."""
+    _signal_session(process.pid, signal.SIGINT)
+    deadline = time.monotonic() + STOP_TIMEOUT_S
+    while process.poll() is None:
+        received = signal.sigtimedwait(awaited, max(deadline - time.monotonic(), 0))
+        if received is None or received.si_signo != signal.SIGCHLD:
+            print("killing the stage, which may leave its clusters running")
+            _signal_session(process.pid, signal.SIGKILL)
+            process.wait()
 
 
 def _signal_session(session: int, number: signal.Signals) -> None:
@@ -160,10 +181,8 @@ def _output(*argv: str) -> str:
 
 
 if __name__ == "__main__":
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # Keep the effect of nohup.
-        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, signal.default_int_handler)
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.default_int_handler)
     try:
         sys.exit(main(sys.argv[1], sys.argv[2:]))
     except (OSError, subprocess.CalledProcessError) as exc:

@@ -103,6 +103,12 @@ def test_second_signal_kills_a_stage_that_ignores_the_first(check, checkout, too
     assert not Path("/proc", pid_file.read_text().strip()).exists()
 
 
+def test_signal_at_the_start_of_a_stage_does_not_orphan_it(check, checkout):
+    # On a busy machine, this signal arrives while the check is still starting the stage.
+    assert check("second", second="echo $$ >pid; kill $PPID; exec tail -f /dev/null") == (1, ["second"])
+    assert not Path("/proc", (checkout / "pid").read_text().strip()).exists()
+
+
 def test_matrix_stages_run_every_event_once(checkout, tools, program):
     # A stand-in for the module, which is slow to import.
     module = checkout / "pycluster/chaos/matrix/events.py"
