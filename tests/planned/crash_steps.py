@@ -68,10 +68,7 @@ def cut_power_in_rewrite(trial: Trial) -> None:
     trial.send_signal(replica, signal.SIGKILL)
     trial.writer.wait_until_writable()
     with trial.writer.paused():
-        wait_until(
-            lambda: trial.info(primary).get("slave0", {}).get("state") == "wait_bgsave",
-            "the replica's request for a full sync",
-        )
+        wait_until(lambda: trial.is_sync_requested(primary), "the replica's request for a full sync")
         trial.redis(replica, "CONFIG", "SET", "rdb-key-save-delay", SLOW_SAVE_US)
         time.sleep(QUIET_S)  # skews the files' mtimes by this much
         trial.redis(primary, "CONFIG", "SET", "repl-diskless-sync-delay", 0)

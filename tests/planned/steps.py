@@ -14,13 +14,14 @@ from planned.trial import Trial
 
 @attrs.frozen
 class Step:
-    """An action and its requirements: shards, replicas per shard, slots and AOF."""
+    """An action and its requirements: shards, replicas per shard, slots, AOF and consistency mode."""
 
     act: Callable[[Trial], None]
     shards: int = 1
     replicas: int = 0
     needs_slots: bool = False
     needs_aof: bool = False
+    needs_acknowledged: bool = False
 
 
 STEPS: Mapping[str, Step] = {
@@ -54,7 +55,9 @@ STEPS: Mapping[str, Step] = {
     "reshard": Step(shard_steps.reshard, needs_slots=True, shards=2),
     "replicate-other": Step(shard_steps.replicate_another, needs_slots=True, shards=2, replicas=1),
     "kill-primary": Step(crash_steps.kill_primary),
-    "kill-who-confirmed": Step(crash_steps.kill_acknowledging_nodes, replicas=2),
+    "kill-who-confirmed": Step(
+        crash_steps.kill_acknowledging_nodes, replicas=2, needs_aof=True, needs_acknowledged=True
+    ),
     "move-here-kill": Step(crash_steps.move_and_kill, needs_slots=True, shards=2, replicas=1),
     "power-cut-in-rewrite": Step(crash_steps.cut_power_in_rewrite, replicas=1, needs_aof=True),
     "down": Step(stops.down_and_up),
@@ -86,9 +89,12 @@ def fits(plan: Plan) -> bool:
     """Return whether the plan's cluster meets the requirements of all its states and steps."""
     if any(STATES[event.state].needs_root for event in plan.events) and os.geteuid():
         return False
-    if "acknowledged" in SETTINGS[plan.settings] and not plan.replicas:
+    is_acknowledged = "acknowledged" in SETTINGS[plan.settings]
+    if is_acknowledged and not plan.replicas:
         return False
     steps = [STEPS[event.step] for event in plan.events]
+    if not is_acknowledged and any(step.needs_acknowledged for step in steps):
+        return False
     if plan.is_plain and any(step.needs_slots for step in steps):
         return False
     if not plan.survives_crash and any(step.needs_aof for step in steps):

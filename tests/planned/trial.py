@@ -153,6 +153,11 @@ class Trial:
             except (redis.RedisError, OSError):
                 return {}
 
+    def is_sync_requested(self, primary: Node) -> bool:
+        """Return whether any replica of `primary` is waiting for a full sync."""
+        replicas = [value for name, value in self.info(primary).items() if name.startswith("slave")]
+        return any(isinstance(each, dict) and each["state"] == "wait_bgsave" for each in replicas)
+
     def sync_aofs(self) -> list[Node]:
         """Run WAITAOF on the primaries, and return those that failed. The writer must be paused."""
         primaries = [node for node in self.nodes() if node.is_serving_primary]
