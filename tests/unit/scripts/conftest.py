@@ -30,7 +30,6 @@ BASIC_TOOLS = (
     "ln",
     "mktemp",
     "nproc",
-    "renice",
     "timeout",
 )
 
@@ -57,6 +56,9 @@ def tools(tmp_path: Path) -> Path:
         program = shutil.which(name)
         assert program is not None
         (folder / name).symlink_to(program)
+    # At the lowest priority, a script could get no CPU time on a busy machine.
+    (folder / "renice").write_text("#!/bin/sh\n")
+    (folder / "renice").chmod(0o755)
     return folder
 
 
@@ -89,6 +91,8 @@ def program(tools: Path) -> Callable[..., Path]:
     def write(name: str | Path, text: str) -> Path:
         path = tools / name
         path.parent.mkdir(parents=True, exist_ok=True)
+        # Writing through a link would overwrite the system's program.
+        path.unlink(missing_ok=True)
         path.write_text(f"#!{shutil.which('bash')}\n{text}\n")
         path.chmod(0o755)
         return path

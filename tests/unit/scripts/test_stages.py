@@ -12,7 +12,7 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 TOOLS = "build/requirements.txt"
 PROJECT = ".[dev]"
-SECOND_TIER = "cargo-fmt docs mypy clippy fuzz-check cargo-test pytest"
+SECOND_TIER = "cargo-fmt clippy fuzz-check docs mypy cargo-test pytest"
 
 
 @pytest.fixture(autouse=True)
@@ -91,6 +91,20 @@ def test_generate_rejects_an_unknown_target_before_it_builds(checkout: Path, run
     result = run("generate", "settings", "setings")
     assert (result.returncode, _installs(checkout)) == (2, [])
     assert "unknown target setings" in result.stderr
+
+
+def test_timeout_of_a_lint_includes_its_wait_for_the_rust_tests(
+    run: Run, program: Callable[..., Path]
+) -> None:
+    program("timeout", '[[ "$1" != --foreground ]] || shift; echo "limit of $4: $2"')
+
+    def limits_s(stages: str) -> dict[str, int]:
+        result = run("test", "--only", stages)
+        found = re.findall(r"limit of (\w+): (\d+)", result.stdout + result.stderr)
+        return {command: int(limit) for command, limit in found}
+
+    limits = limits_s("cargo-fmt,cargo-test")
+    assert limits_s("cargo-fmt")["fmt"] < limits["test"] < limits["fmt"]
 
 
 def test_unknown_tier_is_rejected(run: Run) -> None:
