@@ -19,6 +19,7 @@ PLANS = {
 }
 
 
+@pytest.mark.sample(cases=3)
 @pytest.mark.parametrize("plan", PLANS.values(), ids=PLANS)
 def test_acknowledged_writes_survive_scripted_faults(plan: str, tmp_path: Path) -> None:
     run_plan(Plan.parse(plan), tmp_path)

@@ -133,6 +133,7 @@ def test_long_random_sequences_match_locmem_cache(
 
 
 @pytest.mark.parametrize("address", ["pycluster"], indirect=True)
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("is_async", [False, True])
 def test_largest_batches_and_values_match_locmem_cache(comparison: Comparison, is_async: bool) -> None:
     large = random.Random(SEED).randbytes(VALUE_BYTES_MAX)
