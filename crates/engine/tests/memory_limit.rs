@@ -53,6 +53,8 @@ impl Node {
         }
         // With a time budget, eviction would stop early whenever the test's process is preempted.
         assert_eq!(node.run("CONFIG SET maxmemory-eviction-tenacity 100"), "+OK\r\n");
+        // A preempted command would allocate a slow log entry and histogram buckets after its eviction.
+        assert_eq!(node.run("CONFIG SET slowlog-log-slower-than -1 latency-tracking no"), "+OK\r\n");
         node
     }
 
