@@ -71,12 +71,15 @@ class StartupLoop:
         poller.register(self._engine.fileno(), select.POLLIN)
         try:
             was_loading = self._engine.is_loading
-            while not self._is_stopped:
+            while True:
                 if not self.is_loaded and not self._engine.is_loading:
                     self.is_loaded = True
                     if was_loading:
                         warn_if_over_limit(self._engine)
                     self._on_loaded()
+                # The last iteration may have finished the load, which the main loop would not report.
+                if self._is_stopped:
+                    return
                 poller.poll()
                 budget_us = TURN_BUDGET_US if self.is_loaded else LOADING_TURN_BUDGET_US
                 self.pending_requests += self._engine.turn(budget_us=budget_us)

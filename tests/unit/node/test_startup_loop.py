@@ -1,8 +1,10 @@
 """Clients are served before the node's main event loop has started."""
 
+import os
 import socket
 import threading
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from support.waiting import wait_until
@@ -25,6 +27,24 @@ def test_engine_commands_are_served_and_python_commands_are_deferred() -> None:
         engine.reply(request.id, 7)
         assert client.recv(11, socket.MSG_WAITALL) == b":7\r\n+PONG\r\n"
     engine.close()
+
+
+def test_load_that_ends_in_the_last_iteration_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    engine, events, is_turning = Mock(spec=Engine, is_loading=True), [], threading.Event()
+    monkeypatch.setattr(f"{StartupLoop.__module__}.warn_if_over_limit", lambda _: events.append("checked"))
+
+    def finish_load_when_woken(budget_us: int) -> list[object]:
+        is_turning.set()
+        os.eventfd_read(engine.watch.call_args.args[0])
+        engine.is_loading = False
+        return []
+
+    engine.turn = finish_load_when_woken
+    with Path(os.devnull).open("rb") as always_readable:
+        engine.fileno = always_readable.fileno
+        with StartupLoop(engine, lambda: events.append("loaded")):
+            wait_until(is_turning.is_set, "the first iteration")
+    assert events == ["checked", "loaded"]
 
 
 def test_engine_error_is_raised_when_the_block_exits(tmp_path: Path) -> None:
