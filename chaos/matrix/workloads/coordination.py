@@ -43,6 +43,9 @@ class Locks(_Exclusive):
 
     what = "lock"
 
+    def handle_restore(self) -> None:
+        self._grants.granted.clear()  # a restore skips locks if any port has keys
+
     def _request(self, number: str) -> bool:
         name = f"{self.name}:{number}"
         if int(number) % 2:
