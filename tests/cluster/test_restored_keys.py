@@ -130,6 +130,17 @@ def test_released_lock_stays_free_and_held_lock_keeps_its_holder(
         assert client.exists("free") + client.exists("{free}:held") + client.exists("plain-free") == 0
 
 
+def test_empty_cluster_gets_the_locks_of_the_backup(
+    cluster: LocalCluster, client: Any, tmp_path: Path
+) -> None:
+    # Leaving the block raises an error if a lock has been lost.
+    with Lock(client, "held", ttl=TTL_S), client.lock("plain-held", timeout=TTL_S):
+        run(cluster, "backup", tmp_path / "backup")
+        client.flushall()
+        assert "skipped" not in restore(cluster, tmp_path / "backup")
+        assert not client.lock("plain-held").acquire(blocking=False)
+
+
 def test_application_keys_with_similar_names_are_restored(
     cluster: LocalCluster, plain: Any, tmp_path: Path
 ) -> None:
