@@ -51,7 +51,11 @@ def compare_cluster(topology: Topology) -> int:
         members = sorted(cluster_map.members_by_shard[shard_id], key=lambda each: each.node_id != primary_id)
         return [topology.node_endpoint(each.node_id).target for each in members]
 
-    return sum(compare_shard(partial(find_nodes, each.shard_id)) for each in topology.cluster_map.shards)
+    # A spare has no replica to compare, and its shard disappears when the controller assigns it to another.
+    replicated = [
+        shard_id for shard_id, nodes in topology.cluster_map.members_by_shard.items() if len(nodes) > 1
+    ]
+    return sum(compare_shard(partial(find_nodes, shard_id)) for shard_id in replicated)
 
 
 def compare_shard(find_nodes: Callable[[], Sequence[Target]], timeout_s: float = TIMEOUT_S) -> int:
