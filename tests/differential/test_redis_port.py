@@ -25,6 +25,9 @@ test_transactions_match_valkey = test_transactions.test_transactions_match_valke
 
 @pytest.fixture(scope="module")
 def pair(oracle: Server) -> Iterator[Pair]:
+    # Earlier files have shared the oracle, and `Pair.reset` keeps functions and scripts.
+    with oracle.connect() as wire:
+        wire.exchange([(b"FUNCTION", b"FLUSH"), (b"SCRIPT", b"FLUSH")])
     with running_redis_port() as port:
         yield Pair(port, oracle, load_rules())
 
