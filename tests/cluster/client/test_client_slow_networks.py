@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import anyio
+import attrs
 import pytest
 from client_servers import shells
 from client_servers.scripted import HOST, ScriptedServer, reply_sequence, slots_reply
@@ -147,7 +148,7 @@ def test_hung_resolver_trips_the_breaker_of_a_connected_async_client(resolver: R
 
 @pytest.mark.parametrize(("round_trip_s", "probes"), [(0.15, 2), (0.35, 4)])
 def test_commands_and_probes_reach_a_distant_tls_server(
-    shell: str, tmp_path: Path, round_trip_s: float, probes: int
+    shell: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, round_trip_s: float, probes: int
 ) -> None:
     async def command(client: Any) -> None:
         assert await client.incr("k") == 1
@@ -158,13 +159,17 @@ def test_commands_and_probes_reach_a_distant_tls_server(
 
     certificate, key = make_certificate(tmp_path)
     context = ssl.create_default_context(cafile=certificate)
-    with (
-        ScriptedServer(ONE) as server,
-        TlsProxy(server.address, certificate, key) as proxy,
-        distant(proxy.address, round_trip_s) as address,
-    ):
-        for scenario in (command, probe):
-            shells.run(shell, scenario, address, ssl_context=context, **DEFAULTS)
+    with ScriptedServer(ONE) as server, TlsProxy(server.address, certificate, key) as proxy:
+        with distant(proxy.address, round_trip_s) as address:
+            shells.run(shell, command, address, ssl_context=context, **DEFAULTS)
+        # A probe leaves only 100 ms for scheduling delays, so scale the delay and all time limits together.
+        scale, budget = 3, circuit_breaker.PROBE_BUDGET
+        monkeypatch.setattr(
+            circuit_breaker, "PROBE_BUDGET", attrs.evolve(budget, limit_ms=scale * budget.limit_ms)
+        )
+        timeouts = {name: scale * value for name, value in DEFAULTS.items()}
+        with distant(proxy.address, scale * round_trip_s) as address:
+            shells.run(shell, probe, address, ssl_context=context, **timeouts)
 
 
 def test_two_probes_find_a_cluster_that_moved_behind_its_name(shell: str, resolver: Resolver) -> None:
