@@ -48,11 +48,13 @@ def _run_cell(cell: str) -> Result:
 @pytest.mark.timeout(600)
 def test_seeded_sample_of_events_violates_no_invariant() -> None:
     seed = random.Random(SEED).randrange(1_000_000)
-    selection = Selection.parse("", "", SHORT_EVENTS).sample(3 if RUN_ALL else 1, seed)
+    ports = ",".join(random.Random(seed).sample(list(Port), len(Port) if RUN_ALL else 3))
+    selection = Selection.parse("", ports, SHORT_EVENTS).sample(3 if RUN_ALL else 1, seed)
     capabilities = probe_capabilities(single_host=False)
     cells = [cell for event in selection.events for cell in selection.cells(event)]
     applicable = [cell for cell in cells if exclusion(cell, capabilities) is None]
-    assert _run_matrix("--events", ",".join(selection.events), "--seed", str(seed)) == len(applicable)
+    events = ",".join(selection.events)
+    assert _run_matrix("--events", events, "--ports", ports, "--seed", str(seed)) == len(applicable) > 0
 
 
 @pytest.mark.extended

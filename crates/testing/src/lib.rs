@@ -6,4 +6,4 @@ mod system;
 mod tier;
 
 pub use system::{TempDir, resident_kb};
-pub use tier::{case_count, offset_step};
+pub use tier::{case_count, offset_step, runs_all};

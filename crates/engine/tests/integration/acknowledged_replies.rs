@@ -12,6 +12,7 @@ use pycluster_commands::registry;
 use pycluster_hashing::Rng;
 use pycluster_protocol::{CommandSpec, Flags, Group};
 use pycluster_server::clients::ClientKey;
+use pycluster_testing::runs_all;
 
 use crate::acknowledged::node::{Link, Node, Port};
 use crate::fuzz::commands::{Choices, Command};
@@ -346,9 +347,11 @@ fn local_listener() -> (TcpListener, u16) {
 fn no_command_reveals_an_unconfirmed_deletion() {
     const INVOCATIONS_PER_COMMAND: usize = 12;
     let (_listener, migration_port) = local_listener();
-    let mut released = 0;
-    for port in [Port::Cluster, Port::Plain] {
-        for spec in registry().all() {
+    let (mut released, mut trials) = (0, 0);
+    for (parity, port) in [Port::Cluster, Port::Plain].into_iter().enumerate() {
+        // By default, the commands alternate between the ports.
+        for (_, spec) in registry().all().enumerate().filter(|(index, _)| runs_all() || index % 2 == parity) {
+            trials += 1;
             let mut shard = Shard::new(port);
             for (index, key) in KEYS.iter().enumerate() {
                 shard.send(wrap_command(split_args(&format!("DEL {key}")), index));
@@ -368,7 +371,7 @@ fn no_command_reveals_an_unconfirmed_deletion() {
             );
         }
     }
-    assert!(released > 2 * registry().all().count(), "only {released} replies were compared");
+    assert!(released > trials, "only {released} replies were compared");
 }
 
 #[test]
@@ -380,8 +383,12 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
     // FT._REPLAY runs only on a replica.
     let mut ineffective: BTreeSet<&str> = writes().map(|spec| spec.name).collect();
     for (index, spec) in writes().enumerate().filter(|(_, spec)| spec.name != "migrate") {
-        for (trial, port) in [Port::Cluster, Port::Plain].repeat(3).into_iter().enumerate() {
-            let mut shard = Shard::new(port);
+        // A trial combines a port with a wrapper. By default, the first trial that changes data is the last.
+        for trial in index..index + 6 {
+            if !runs_all() && !ineffective.contains(spec.name) {
+                break;
+            }
+            let mut shard = Shard::new([Port::Cluster, Port::Plain][trial % 2]);
             let mut attempts = generate_invocations(spec, 0).take(ATTEMPTS_MAX);
             let mut attempt = |command| {
                 shard.requests.clear();
@@ -406,7 +413,7 @@ fn no_unconfirmed_write_is_acknowledged_or_revealed_to_readers() {
             for line in ["DBSIZE", "KEYS *", "FUNCTION LIST", "FT._LIST", "FT.SEARCH index * NOCONTENT"] {
                 shard.send(vec![split_args(line)]);
             }
-            let released = shard.fail_over(false, trial == index % 6);
+            let released = shard.fail_over(false, trial == index);
             assert!(
                 released > 0 || spec.key_specs.is_empty(),
                 "{} deferred the reads of all keys",
