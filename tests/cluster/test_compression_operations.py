@@ -514,6 +514,7 @@ def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Pat
         wait_until(lambda: client.dbsize() < KEYS - 1, "eviction")
 
 
+@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("name", [f"dump.rdb.{SETTING}", "node.conf"])
 def test_marker_or_override_of_release_0_5_0_is_committed_for_the_shard(
     command_line: CommandLine, name: str

@@ -143,6 +143,7 @@ def fill(client: redis.Redis) -> None:
         client.set(uuid.uuid4().hex, "x" * 10_000)
 
 
+@rotating
 def test_doctor_remedies_let_out_of_memory_nodes_accept_writes(command_line: CommandLine) -> None:
     port = find_free_port_range(4)
     plain_port = port + 3

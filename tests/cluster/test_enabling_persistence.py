@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import redis
 from support.command_line import CommandLine
+from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
@@ -51,6 +52,7 @@ def test_aof_is_complete_when_up_returns(full_port: int, command_line: CommandLi
     assert _node(full_port).dbsize() == KEYS + 1
 
 
+@rotating
 def test_failed_aof_rewrite_is_reported_by_up_status_and_doctor(
     full_port: int, command_line: CommandLine
 ) -> None:
@@ -148,6 +150,7 @@ def _obsolete_names(command_line: CommandLine) -> set[str]:
     return {path.stem for path in command_line.path.glob("nodes/*/*.obsolete-*")}
 
 
+@rotating
 def test_files_become_obsolete_only_without_any_persistence(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:

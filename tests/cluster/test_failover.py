@@ -356,6 +356,7 @@ def test_chaos_scenario_gives_a_verdict_or_fails(command_line: CommandLine, mode
         assert (refused.returncode, "needs two shards" in refused.stderr) == (1, True), refused.stderr
 
 
+@rotating
 def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_line: CommandLine) -> None:
     port = find_free_port_range(8)
     options = ("--consistency", "acknowledged", "--ack-timeout", "8000", "--save", "")

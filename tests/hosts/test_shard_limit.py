@@ -90,6 +90,7 @@ def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]
     wait_until(lambda: limit_mib(large) == 64, "the capacity to return")
 
 
+@rotating
 def test_join_of_a_smaller_host_announces_evictions_and_a_stopped_queue(hosts: tuple[Host, ...]) -> None:
     large, small, _third = hosts
     large.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache", "96mb", *NO_SNAPSHOTS)

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.followed_database import FollowedDatabase
+from support.sampling import rotating
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.postgres import PostgresServer
@@ -240,6 +241,7 @@ def test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart(databa
     query.warm()
 
 
+@rotating
 def test_suspended_follower_loses_its_slot_and_then_discards_the_values(database):
     follower = database.follow("orders:user_id")
     query = CachedQuery(database, user_id=1).warm()

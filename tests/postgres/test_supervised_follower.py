@@ -201,6 +201,7 @@ def test_password_is_only_in_one_private_file(host: Host, dsn: str, tmp_path: Pa
     assert (file.name, file.stat().st_mode & 0o777) == ("follower.json", 0o600)
 
 
+@rotating
 @pytest.mark.timeout(600)
 def test_configuration_error_reaches_the_user_and_clears_once_it_is_fixed(host: Host, dsn: str) -> None:
     execute(dsn, "CREATE TABLE keyless (id int)")
