@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from support.chart import environment, job, render
 from support.kubernetes_api import existing
+from support.waiting import wait_until
 
 VALUES = ("--set", "cluster.enabled=true,cluster.placement=auto,backup.enabled=true")
 RESTORE = (*VALUES, "--set", "backup.restore=monday")
@@ -80,18 +81,28 @@ def test_rotation_skips_the_backups_of_other_releases(backups: Path, claim: str,
     assert sorted(each.name for each in backups.glob("*Z"))[:-1] == kept
 
 
+@pytest.mark.parametrize("has_exited", [False, True], ids=["running command", "exited command"])
 @pytest.mark.parametrize("purpose", ["backup", "restore"])
-def test_sigterm_stops_a_job_and_leaves_no_partial_backup(backups: Path, purpose: str) -> None:
+def test_sigterm_stops_a_job_and_leaves_no_partial_backup(
+    backups: Path, purpose: str, has_exited: bool
+) -> None:
     objects = render(*RESTORE)
     cron_job = objects["CronJob", "pycluster-backup"]["spec"]["jobTemplate"]
     found = cron_job if purpose == "backup" else job(objects, purpose)
-    (backups / "pycluster").write_text("#!/bin/sh\necho $$\nexec tail -f /dev/null\n")
+    (backups / "pycluster").write_text("#!/bin/sh\necho $$\nexec sleep 1000\n")
     command = found["spec"]["template"]["spec"]["containers"][0]["command"]
     variables = {**os.environ, **environment(found), "BACKUPS": str(backups), "JOB_UID": "first"}
     with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True) as shell:
         assert shell.stdout is not None
         child = Path("/proc", shell.stdout.readline().strip())
+        if has_exited:
+            # The shell learns of the command's exit and of the signal at the same time.
+            shell.send_signal(signal.SIGSTOP)
+            os.waitpid(shell.pid, os.WUNTRACED)
+            os.kill(int(child.name), signal.SIGKILL)
+            wait_until(lambda: "zombie" in (child / "status").read_text(), "the command's exit")
         shell.terminate()
+        shell.send_signal(signal.SIGCONT)
     # PID 1 would ignore the signal, unless a trap turns it into this exit status.
     assert shell.returncode == 128 + signal.SIGTERM
     assert not child.exists()

@@ -1,9 +1,7 @@
 # As PID 1, the shell ignores SIGTERM unless it has a trap. It runs a trap only between commands or in `wait`.
-child=
-trap '[ -z "$child" ] || { kill "$child"; wait; }; exit 143' TERM
+# `kill` fails if no command has started, or if the last one has already exited.
+trap 'kill "${!:-}" 2>/dev/null || true; wait; exit 143' TERM
 pycluster() {
     env pycluster "$@" &
-    child=$!
-    wait "$child" || return
-    child=
+    wait "$!"
 }
