@@ -116,7 +116,7 @@ async def test_repeated_join_adds_the_host_once(tmp_path: Path, no_fsync: None) 
     StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(before, before.voters[0]))
     config = {"secret": SECRET, "bus_secret": SECRET, "settings": {}}
     await trio.Path(tmp_path / "cluster.json").write_text(json.dumps(config))
-    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.7.0")
+    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.8.0")
     replies: list[JoinReply] = []
 
     async def join(node_id: str) -> None:
@@ -211,11 +211,11 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
             "this is cluster cccccccc, not eeeeeeee",
         ),
         (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same host id"),
-        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.7.0"),
+        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.8.0"),
         (
             PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID, bus_port=1, version="0.5.0"),
             SECRET,
-            "runs a release before 0.7.0. Stop the older hosts",
+            "runs a release before 0.8.0. Stop the older hosts",
         ),
     ],
 )
@@ -238,7 +238,7 @@ async def test_outdated_host_is_neither_linked_nor_joined(
         with pytest.raises(PeerError) as refusal:
             await links.connect(HOSTS[0], ("127.0.0.1", port))
         assert classify_link_error(str(refusal.value)) is LinkFault.OUTDATED_HOST
-        with pytest.raises(InputError, match=r"runs a release before 0\.7\.0"):
+        with pytest.raises(InputError, match=r"runs a release before 0\.8\.0"):
             await trio.to_thread.run_sync(
                 lambda: JoiningHost.contact(target, bind_host="127.0.0.1", announce_host="", bus_port=1)
             )
