@@ -14,7 +14,7 @@ from unit.client.patterns.simulated_cluster import PENDING, LoaderError, Simulat
 from pycluster.client.patterns.cache import shared_reads
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.policy import Policy
-from pycluster.client.patterns.freshness import tracker
+from pycluster.client.patterns.freshness import commits, tracker
 from pycluster.client.patterns.freshness.rows import Dependency, Selection
 from pycluster.client.patterns.freshness.subscription import (
     CLOCK_EXPIRY_MS,
@@ -45,6 +45,9 @@ class World:
             return sim.now_ms * 1_000_000 + next(ticks)
 
         monkeypatch.setattr(tracker, "time", types.SimpleNamespace(monotonic_ns=now_ns, time_ns=now_ns))
+        # The commits of earlier tests have real times, which lie in the future of the simulated clock.
+        for table in [*commits.table_times_ns]:
+            monkeypatch.delitem(commits.table_times_ns, table)
         self.trackers = [FreshnessTracker(SUBSCRIPTION.database, MAX_LAG_MS) for _ in sim.readers]
         for one in self.trackers:
             one.transaction_checks.append(_transaction.get)
