@@ -3,6 +3,7 @@
 import gc
 import logging
 import os
+import shlex
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,15 +13,14 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from support.accelerator import implementation  # noqa: F401
 from support.ports import use_worker_port_range
-from support.sampling import SEED, repeat_command, unsampled
-from support.tiers import RUN_ALL, tier_of, tiers_in
+from support.tiers import DEFAULT_SEED, RUN_ALL, SEED
 
-# Hypothesis generates the same examples in every run. Deadlines are off because timing depends on the machine
-# and its load.
+# Hypothesis generates the same examples in every run with one seed. Deadlines are off because timing depends
+# on the machine and its load.
 settings.register_profile(
     "any machine",
     deadline=None,
-    derandomize=True,
+    derandomize=SEED == DEFAULT_SEED,
     database=None,
     suppress_health_check=[HealthCheck.too_slow],
 )
@@ -38,44 +38,24 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGCHLD)
 
 
-TESTS = Path(__file__).parent
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--tier",
-        choices=("1", "2", "both"),
-        help="see tests/support/tiers.py (default: both if paths are given, otherwise 1)",
-    )
-
-
 def pytest_configure(config: pytest.Config) -> None:
-    if config.option.tier is None:
-        config.option.tier = "both" if config.option.file_or_dir else "1"
-    config.addinivalue_line(
-        "markers",
-        "extended(reason): runs only in `scripts/test --all`; the reason names the quicker test of the same "
-        "behaviour",
-    )
     config.addinivalue_line(
         "markers", "without(*parts, reason): omits `tls`, `password` or `user` from a multi-host test's setup"
     )
-    config.addinivalue_line(
-        "markers", "sample(cases=N, group=None): only a seeded sample runs without `scripts/test --all`"
-    )
 
 
-def pytest_report_header(config: pytest.Config) -> str:
-    return f"tier: {config.option.tier} (--tier selects 1, 2 or both), sample seed: {SEED}"
+def pytest_report_header() -> str:
+    return f"seed: {SEED}"
 
 
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
-    """Print the command that repeats each failed test."""
+    """Print the command that repeats each failed test with this run's seed and input sizes."""
     reports = [*terminalreporter.stats.get("failed", ()), *terminalreporter.stats.get("error", ())]
     if reports:
         terminalreporter.section("commands that repeat the failures")
+    options = [*(["--all"] if RUN_ALL else []), *(["--seed", str(SEED)] if SEED != DEFAULT_SEED else [])]
     for node_id in sorted({report.nodeid for report in reports}):
-        terminalreporter.line(repeat_command(node_id))
+        terminalreporter.line(shlex.join(["scripts/test", *options, "--only", "pytest", "--", node_id]))
 
 
 class Folder(pytest.Package):
@@ -91,32 +71,6 @@ class Folder(pytest.Package):
 
 def pytest_collect_directory(path: Path, parent: pytest.Collector) -> Folder:
     return Folder.from_parent(parent, path=path)
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Avoid importing the files that have no test in the chosen tier."""
-    if (tier := config.getoption("tier")) == "both" or collection_path == TESTS:
-        return None
-    return None if tier in tiers_in(str(collection_path.relative_to(TESTS))) else True
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the other tier, and the extended and unsampled tests unless `scripts/test --all` runs.
-
-    A test that the command line names counts as neither extended nor unsampled.
-    """
-    tier = config.getoption("tier")
-    extended = {item for item in items if item.get_closest_marker("extended")}
-    extended.update(unsampled(item for item in items if item not in extended))
-
-    def is_selected(item: pytest.Item) -> bool:
-        is_named = item.nodeid in config.args or item.nodeid.partition("[")[0] in config.args
-        if item in extended and not (RUN_ALL or is_named):
-            return False
-        return tier == "both" or tier_of(item.nodeid.removeprefix("tests/").partition("[")[0]) == str(tier)
-
-    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
-    items[:] = filter(is_selected, items)
 
 
 def pytest_collection() -> None:

@@ -59,6 +59,7 @@ def _exceed_maxclients(server: Server) -> tuple[bytes, bytes, bytes]:
         return error, rest, _receive(later)
 
 
+@pytest.mark.extended
 def test_client_over_maxclients_gets_the_same_error_as_on_valkey(
     start_ours: StartServer, start_valkey: StartServer
 ) -> None:
@@ -67,6 +68,7 @@ def test_client_over_maxclients_gets_the_same_error_as_on_valkey(
     assert refusals[0][1:] == (b"", b"+PONG\r\n")
 
 
+@pytest.mark.extended
 def test_ten_thousand_clients_are_served_concurrently(start_ours: StartServer, many_descriptors: int) -> None:
     server = start_ours(maxclients="10000")
     with contextlib.ExitStack() as stack:

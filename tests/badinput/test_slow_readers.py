@@ -55,6 +55,7 @@ def test_large_unread_replies_use_bounded_memory(ours: Server, non_reader: socke
         other.call(b"DEL", b"large")
 
 
+@pytest.mark.extended
 def test_large_pipeline_is_paused_until_its_replies_are_read(ours: Server, non_reader: socket.socket) -> None:
     used_bytes = _used_memory_bytes(ours)
     with ours.connect() as other:

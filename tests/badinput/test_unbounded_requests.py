@@ -7,7 +7,6 @@ import pytest
 from badinput.conftest import StartServer
 from differential.server import Server
 from differential.wire import Wire, encode
-from support.sampling import rotating
 from support.waiting import wait_until
 
 MEBIBYTE = 1 << 20
@@ -47,7 +46,7 @@ def test_million_argument_request_gets_same_reply_as_valkey(ours: Server, valkey
     assert answers[0] == answers[1] == [b":0\r\n", b"+PONG\r\n"]
 
 
-@rotating
+@pytest.mark.extended
 def test_memory_of_million_argument_request_is_freed(ours: Server) -> None:
     def send_huge_request() -> None:
         with ours.connect() as wire:
@@ -60,6 +59,7 @@ def test_memory_of_million_argument_request_is_freed(ours: Server) -> None:
     assert ours.resident_bytes() - resident_bytes < 32 * MEBIBYTE
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "beginning",
     [b"*2147483647\r\n", b"*2\r\n$4\r\nECHO\r\n$536870912\r\n", b"*1000000\r\n$3\r\nDEL\r\n$536870912\r\nx"],
@@ -129,6 +129,7 @@ def test_disconnect_in_the_middle_of_a_command_leaks_nothing(ours: Server) -> No
     assert ours.resident_bytes() - resident_bytes < 75 * MEBIBYTE
 
 
+@pytest.mark.extended
 def test_64_mib_value_round_trips(ours: Server, valkey: Server) -> None:
     value = bytes(range(256)) * (64 * MEBIBYTE // 256)
     for server in (ours, valkey):

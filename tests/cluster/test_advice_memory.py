@@ -11,6 +11,8 @@ from support.command_line import CommandLine
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 PASSWORD = "a-long-test-password"
 KEYS_COUNT = 200
 
@@ -42,7 +44,6 @@ def store_keys(client: Any) -> int:
     return int(client.dbsize())
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(("count", "name_bytes"), [(60_000, 30), (10_000, 1_000)])
 def test_tracking_table_evicts_keys(cli: CommandLine, client: Any, count: int, name_bytes: int) -> None:
     def read_missing_keys() -> None:

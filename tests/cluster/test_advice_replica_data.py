@@ -90,6 +90,7 @@ def test_resync_repairs_a_replica_that_differs(cli: CommandLine, pair: list[Any]
     assert replica.get("`k`") == b"right"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("command", "damage", "difference"),
     [

@@ -17,7 +17,7 @@ from pycluster.node.proxy.spec import CONTROL_SOCKET_NAME
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.processes.process import kill_all
 
-pytestmark = pytest.mark.extended("the sampled runbooks run the same commands for other faults")
+pytestmark = pytest.mark.extended("the runbooks run the same commands for other faults")
 
 
 def _start(cli: CommandLine, options: str = "", *, replicas: int = 0) -> int:

@@ -35,6 +35,7 @@ def test_primary_with_a_wildcard_address_is_reached_over_loopback_or_at_its_bus_
     assert direct_address(attrs.evolve(config, nodes=()), member) == ("10.0.0.2", 7000)
 
 
+@pytest.mark.extended
 def test_commands_work_if_the_announced_addresses_are_unreachable(
     command_line: CommandLine, tmp_path: Path
 ) -> None:

@@ -62,6 +62,7 @@ class Member:
         return [text for received_on, text in self.received if received_on == channel]
 
 
+@pytest.mark.extended
 def test_chat_messages_reach_members_on_different_nodes_in_order(
     connect: Connect, cluster: LocalCluster
 ) -> None:

@@ -188,6 +188,7 @@ def test_errors_do_not_leak_url_passwords(backup: Path, tmp_path: Path) -> None:
         assert (done.returncode, "hunter2" in done.stdout + done.stderr) == (2, False), done
 
 
+@pytest.mark.extended
 def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backup: Path) -> None:
     with LocalCluster(nodes=1, replicas=0, maxmemory="3mb") as cluster:
         small = run("restore", str(backup), "--dir", str(cluster.directory), "--only", "slots")
@@ -239,6 +240,7 @@ class NodeKillingBackup:
             os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.extended
 def test_keys_lost_in_a_node_crash_during_restore_are_restored_again(tmp_path: Path) -> None:
     with LocalCluster(nodes=1, replicas=0) as cluster:
         with redis.RedisCluster(*cluster.address) as client:
@@ -287,6 +289,7 @@ def test_restore_skips_users_if_any_target_keyspace_has_data(tmp_path: Path) -> 
                 assert new_client.get("new") == b"1"
 
 
+@pytest.mark.extended
 def test_restore_to_older_server_skips_only_unsupported_keys(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     with (
@@ -335,6 +338,7 @@ def test_match_patterns_agree_with_the_keys_command(source: LocalCluster) -> Non
         client.delete(*keys)
 
 
+@pytest.mark.extended
 def test_url_option_sets_the_ca_certificate_for_a_tls_cluster(
     command_line: CommandLine, tmp_path: Path
 ) -> None:

@@ -67,6 +67,7 @@ def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> No
         assert check_rdb(tmp_path / "backup" / "server.rdb")["types"]["string"] == 1
 
 
+@pytest.mark.extended
 def test_backup_continues_from_the_new_primary_after_its_source_is_removed(
     up: Callable[..., int], command_line: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,10 +3,13 @@
 import os
 
 import psutil
+import pytest
 
 from pycluster.bench.fill import fill
 from pycluster.bench.runners.cluster.ports import running_deployment
 from pycluster.bench.servers import info, server_kind, wait_for
+
+pytestmark = pytest.mark.extended
 
 
 def test_deployment_pins_every_process_and_counts_its_memory_once() -> None:

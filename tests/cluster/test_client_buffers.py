@@ -9,7 +9,6 @@ import pytest
 import redis
 from differential.wire import Wire, encode
 from packages.memcached_server import MemcachedCluster
-from support.sampling import rotating
 from support.waiting import wait_until
 
 MIB = 1 << 20
@@ -87,7 +86,7 @@ LARGE_READS: dict[str, list[tuple[bytes, ...]]] = {
 }
 
 
-@rotating
+@pytest.mark.extended
 def test_large_reads_cause_no_evictions(cache):
     before = cache.evicted(), cache.redis.dbsize()
     for name, commands in LARGE_READS.items():
@@ -97,6 +96,7 @@ def test_large_reads_cause_no_evictions(cache):
         assert (cache.evicted(), cache.redis.dbsize()) == before, name
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("capabilities", [b"", b" capa eof"], ids=["buffered", "streamed"])
 def test_sending_a_snapshot_causes_no_evictions(cache, capabilities):
     before = cache.evicted()
@@ -111,7 +111,7 @@ def test_sending_a_snapshot_causes_no_evictions(cache, capabilities):
     assert cache.evicted() == before
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("allkeys-lru")
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 def test_value_larger_than_half_of_maxmemory_can_be_restored(cache, policy):
     client = cache.redis
@@ -131,6 +131,7 @@ def test_value_larger_than_half_of_maxmemory_can_be_restored(cache, policy):
     assert client.llen("list") == 17_000
 
 
+@pytest.mark.extended
 def test_memory_of_flushed_keys_is_available_before_it_is_freed(cache):
     client, values = cache.redis, random.Random(1)
     client.flushall()
@@ -175,7 +176,7 @@ def test_unread_replies_do_not_cause_evictions(cache):
         assert cache.evicted() - before < 1_000
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("unread replies")
 @pytest.mark.parametrize(
     "held",
     [
@@ -197,7 +198,7 @@ def test_stalled_clients_with_large_buffers_are_disconnected(cache, held):
     assert (cache.evicted(), cache.redis.info("stats")["evicted_clients"]) == (before[0], before[1] + 1)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("metadump-END\\r\\n")
 @pytest.mark.parametrize(("listing", "end"), [(b"metadump", b"END\r\n"), (b"mgdump", b"EN\r\n")])
 def test_memcached_key_listing_is_complete_and_streamed(cache, listing, end):
     before, strings = cache.evicted(), cache.redis.dbsize() - 1
@@ -216,6 +217,7 @@ def test_memcached_key_listing_is_complete_and_streamed(cache, listing, end):
     assert (len(keys), len(set(keys)), cache.evicted()) == (strings, strings, 0)
 
 
+@pytest.mark.extended
 def test_backlog_shrinks_to_fit_a_small_maxmemory(cache):
     cache.redis.flushall()
     with cache.connect(cache.memcached_port) as connection, connection.makefile("rb") as lines:

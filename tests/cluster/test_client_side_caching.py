@@ -26,6 +26,7 @@ def _get_call_count(client: Any) -> int:
     return sum(node.get("cmdstat_get", {"calls": 0})["calls"] for node in stats)
 
 
+@pytest.mark.extended
 def test_every_node_sends_invalidations(cluster: LocalCluster, writer: Any) -> None:
     keys = [f"key{number}" for number in range(20)]
     with redis.RedisCluster(
@@ -44,6 +45,7 @@ def test_every_node_sends_invalidations(cluster: LocalCluster, writer: Any) -> N
         wait_until(lambda: {caching.get(key) for key in keys} == {"new"}, "the invalidations")
 
 
+@pytest.mark.extended
 def test_cached_values_are_invalidated_after_a_switchover(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:

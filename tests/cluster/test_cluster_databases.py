@@ -15,7 +15,6 @@ from support.cluster_state import complete_report
 from support.command_line import CommandLine
 from support.following_import import following_import
 from support.real_server import server
-from support.sampling import rotating
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import wait_until
 
@@ -106,7 +105,7 @@ def concurrent_writes(url: str, expected: Contents) -> Iterator[None]:
             writer.result()
 
 
-@rotating
+@pytest.mark.extended
 def test_all_databases_survive_slot_migration_under_writes_and_a_rolling_restart(
     cluster: LocalCluster,
 ) -> None:
@@ -160,6 +159,7 @@ def test_import_follows_all_databases_of_a_standalone_server(cluster: LocalClust
     assert contents(cluster.url) == expected
 
 
+@pytest.mark.extended
 def test_count_can_be_raised_online_but_not_lowered_below_a_used_database(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     url = f"redis://127.0.0.1:{port}"

@@ -33,6 +33,7 @@ def nodes(tmp_path: Path) -> Iterator[list[tuple[Any, int, int]]]:
         ]
 
 
+@pytest.mark.extended
 def test_cluster_meet_joins_two_nodes_and_is_idempotent(nodes: list[tuple[Any, int, int]]) -> None:
     (first, port, bus_port), (second, _, _) = nodes
     assert first.execute_command("CLUSTER INFO")["cluster_slots_assigned"] == "0"

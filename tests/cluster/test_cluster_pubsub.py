@@ -51,6 +51,7 @@ def receive_until(subscriber: PubSub, until: bytes) -> list[bytes]:
     return messages
 
 
+@pytest.mark.extended
 def test_message_published_right_after_subscribe_confirmation_is_delivered(nodes: list[Node]) -> None:
     for number, (node, other) in enumerate(list(permutations(nodes, 2)) * 10):
         channel = f"fresh.{number}"

@@ -185,6 +185,7 @@ def test_cluster_options_reach_nodes_and_persist_across_restarts(command_line: C
         assert client.config_get("consistency") == {"consistency": "acknowledged"}
 
 
+@pytest.mark.extended
 def test_replica_without_data_redirects_reads_and_is_not_listed() -> None:
     with LocalCluster(nodes=2, replicas=1, settings={"save": ""}) as cluster:
         write(cluster, "kept")

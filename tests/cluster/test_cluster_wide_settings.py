@@ -15,7 +15,6 @@ from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.privileges import can_raise_hard_limits
 from support.retries import NO_RETRY
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
@@ -76,6 +75,7 @@ def test_cluster_wide_setting_applies_to_all_nodes_and_survives_restarts(
     assert [_value(port + number) for number in range(3)] == [str(95 * MIB)] * 3
 
 
+@pytest.mark.extended
 def test_explain_shows_the_source_of_each_value(command_line: CommandLine) -> None:
     port = find_free_port_range(8)
     plain = port + 7
@@ -107,6 +107,7 @@ def test_explain_shows_the_source_of_each_value(command_line: CommandLine) -> No
     assert "only to `config get`" in _expect_error(command_line, "config", "set", "hz", "5", "--explain")
 
 
+@pytest.mark.extended
 def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     _node(port).set("large", "x" * (20 * MIB))
@@ -146,6 +147,7 @@ def test_setting_rejected_by_any_node_changes_no_node(up: Up, command_line: Comm
     assert (_value(port), _value(port, "hz")) == ("0", "10")
 
 
+@pytest.mark.extended
 def test_busy_or_dead_node_applies_the_setting_when_it_recovers(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     command_line.succeed("config", "set", "busy-reply-threshold", "100")
@@ -202,6 +204,7 @@ def test_rebuilt_state_keeps_cluster_wide_settings(up: Up, command_line: Command
     wait_until(lambda: _value(port, "hz") == "40", "the setting update after the rebuild")
 
 
+@pytest.mark.extended
 def test_acl_changes_apply_to_all_nodes(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     command_line.succeed("up", "--user", "eve on >word ~* +@read")
@@ -229,6 +232,7 @@ def test_acl_changes_apply_to_all_nodes(up: Up, command_line: CommandLine) -> No
     assert "hunter2" not in refused
 
 
+@pytest.mark.extended
 def test_default_user_password_applies_to_all_nodes(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     _node(port + 1).config_set("requirepass", "own")
@@ -282,7 +286,7 @@ def test_start_applies_a_changed_password_but_no_revoked_one(
     assert_only_password("fourth")
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.skipif(can_raise_hard_limits(), reason="the node would raise its open file limit")
 def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
@@ -369,6 +373,7 @@ def test_next_supervisor_applies_a_change_that_was_only_stored(up: Up, command_l
     wait_until(lambda: _value(port, "hz") == "20", "the stored value")
 
 
+@pytest.mark.extended
 def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     proxy = ("cli", "--port", str(port + 1))
@@ -386,6 +391,7 @@ def test_cli_and_doctor_follow_changes_at_a_proxy_port(command_line: CommandLine
     assert "REDISCLI_AUTH: only a hash" in _expect_error(command_line, *proxy, "PING")
 
 
+@pytest.mark.extended
 def test_acl_delete_removes_a_user_that_exists_on_only_one_node(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=3)
     _node(port + 1).execute_command("ACL", "SETUSER", "mallory", "on", "nopass", "+@all")

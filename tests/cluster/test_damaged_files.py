@@ -3,15 +3,15 @@
 import shutil
 from collections.abc import Callable
 
+import pytest
 import redis
 from support.command_line import CommandLine
-from support.sampling import rotating
 from support.waiting import wait_until
 
 Up = Callable[..., int]
 
 
-@rotating
+@pytest.mark.extended
 def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     assert redis.Redis(port=port).set("key", "value")

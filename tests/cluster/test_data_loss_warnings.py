@@ -4,6 +4,7 @@ import os
 import re
 from pathlib import Path
 
+import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.forked_commands import ForkedCommand
@@ -11,6 +12,8 @@ from support.ports import free_port
 from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
+
+pytestmark = pytest.mark.extended
 
 MIB = 1 << 20
 PROMPT = "Continue? [y/N]"

@@ -13,7 +13,6 @@ import pytest
 import redis
 from support.advice import follow_advice
 from support.command_line import CommandLine
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.cluster.messages.findings import Finding
@@ -23,7 +22,7 @@ from pycluster.supervisor.diagnostics.doctor import run_checks
 from pycluster.supervisor.directory import adoption
 
 
-@rotating
+@pytest.mark.extended
 def test_doctor_fix_closes_an_open_slot_and_rebuilds_lost_state(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -60,6 +59,7 @@ def test_doctor_on_a_directory_without_a_cluster_is_a_usage_error(command_line: 
     assert (refused.returncode, refused.stdout, refused.stderr.count("\n")) == (2, "", 1)
 
 
+@pytest.mark.extended
 def test_doctor_reports_that_the_host_is_not_running(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -143,7 +143,7 @@ def fill(client: redis.Redis) -> None:
         client.set(uuid.uuid4().hex, "x" * 10_000)
 
 
-@rotating
+@pytest.mark.extended
 def test_doctor_remedies_let_out_of_memory_nodes_accept_writes(command_line: CommandLine) -> None:
     port = find_free_port_range(4)
     plain_port = port + 3

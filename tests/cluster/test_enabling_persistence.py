@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 import redis
 from support.command_line import CommandLine
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
@@ -52,7 +51,7 @@ def test_aof_is_complete_when_up_returns(full_port: int, command_line: CommandLi
     assert _node(full_port).dbsize() == KEYS + 1
 
 
-@rotating
+@pytest.mark.extended
 def test_failed_aof_rewrite_is_reported_by_up_status_and_doctor(
     full_port: int, command_line: CommandLine
 ) -> None:
@@ -91,6 +90,7 @@ def test_failed_first_snapshot_is_retried_when_up_is_repeated(
     assert dump.is_file()
 
 
+@pytest.mark.extended
 def test_snapshot_is_on_disk_when_up_enables_saving(full_port: int, command_line: CommandLine) -> None:
     # Loaded data does not count as changes, so no save point is ever reached.
     command_line.succeed("restart", str(full_port))
@@ -101,6 +101,7 @@ def test_snapshot_is_on_disk_when_up_enables_saving(full_port: int, command_line
     assert _node(full_port).dbsize() == KEYS
 
 
+@pytest.mark.extended
 def test_adopted_nodes_save_their_data_when_up_enables_saving(
     full_port: int, command_line: CommandLine
 ) -> None:
@@ -122,6 +123,7 @@ def test_adopted_nodes_save_their_data_when_up_enables_saving(
     assert _node(full_port).dbsize() == KEYS
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_running", [True, False], ids=["during-a-save", "at-startup"])
 def test_leftover_snapshot_is_not_served_after_persistence_is_turned_off(
     up: Callable[..., int], command_line: CommandLine, *, is_running: bool
@@ -150,7 +152,7 @@ def _obsolete_names(command_line: CommandLine) -> set[str]:
     return {path.stem for path in command_line.path.glob("nodes/*/*.obsolete-*")}
 
 
-@rotating
+@pytest.mark.extended
 def test_files_become_obsolete_only_without_any_persistence(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -177,6 +179,7 @@ def test_files_become_obsolete_only_without_any_persistence(
     assert _node(port).dbsize() == 0
 
 
+@pytest.mark.extended
 def test_explicit_save_without_persistence_survives_every_start(
     full_port: int, command_line: CommandLine
 ) -> None:

@@ -14,7 +14,6 @@ import trio
 from support.advice import follow_advice
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
-from support.sampling import rotating
 from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -119,6 +118,7 @@ def test_failover_works_without_a_supervisor(
     assert client.get(keys[0]) == "value"
 
 
+@pytest.mark.extended
 def test_failover_record_survives_a_crash_of_the_bus(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
@@ -135,6 +135,7 @@ def test_failover_record_survives_a_crash_of_the_bus(
     assert command_line.succeed("history").count(f"  {port} -> ") == 1
 
 
+@pytest.mark.extended
 def test_supervisor_does_not_restart_the_bus_from_an_outdated_state_file(
     up: Up, command_line: CommandLine
 ) -> None:
@@ -160,6 +161,7 @@ def test_supervisor_does_not_restart_the_bus_from_an_outdated_state_file(
         assert client.get("{b}") == b"value"
 
 
+@pytest.mark.extended
 def test_status_reports_an_unknown_loss_after_a_crash_but_not_after_down(
     up: Up, command_line: CommandLine
 ) -> None:
@@ -283,6 +285,7 @@ def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     assert disconnected.get("count") == str(count).encode()
 
 
+@pytest.mark.extended
 def test_replica_moved_to_another_shard_can_be_promoted_there(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
@@ -312,7 +315,7 @@ def test_rolling_restart_replaces_all_processes_without_data_loss(
     assert [client.get(key) for key in keys] == keys
 
 
-@rotating
+@pytest.mark.extended
 def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> None:
     port = find_free_port_range(6)
     options = ("--consistency", "acknowledged", "--cluster-node-timeout", "1000", "--save", "")
@@ -356,7 +359,7 @@ def test_chaos_scenario_gives_a_verdict_or_fails(command_line: CommandLine, mode
         assert (refused.returncode, "needs two shards" in refused.stderr) == (1, True), refused.stderr
 
 
-@rotating
+@pytest.mark.extended
 def test_chaos_clients_without_retries_see_no_error_through_the_proxy(command_line: CommandLine) -> None:
     port = find_free_port_range(8)
     options = ("--consistency", "acknowledged", "--ack-timeout", "8000", "--save", "")

@@ -3,6 +3,7 @@
 import stat
 import subprocess
 
+import pytest
 from support.cluster_state import suspended_cluster
 from support.command_line import CommandLine, pycluster
 from support.waiting import wait_until
@@ -10,6 +11,7 @@ from support.waiting import wait_until
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
+@pytest.mark.extended
 def test_sockets_and_data_are_inaccessible_to_other_users(command_line: CommandLine) -> None:
     folder = command_line.path
     folder.mkdir()

@@ -19,6 +19,7 @@ def cli(tmp_path_factory):
     cli.succeed("down")
 
 
+@pytest.mark.extended
 def test_top_counts_each_application_connection_once(cli):
     def count():
         return json.loads(cli.succeed("top", "--once", "--json"))["clients"]
@@ -32,6 +33,7 @@ def test_top_counts_each_application_connection_once(cli):
         client.close()
 
 
+@pytest.mark.extended
 def test_logs_and_restart_accept_the_number_of_a_redis_port(cli):
     [port], [cache_port] = cli.config.port_numbers("redis"), cli.config.port_numbers("cache")
     names = {plan.name for plan in cli.config.nodes if plan.plain_port == port}

@@ -18,6 +18,8 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 FOLDER = Path(__file__).parents[2] / "deploy" / "grafana"
 RULES = FOLDER / "alerts.yml"
 

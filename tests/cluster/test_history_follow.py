@@ -7,11 +7,14 @@ import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 
+import pytest
 import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory import adoption
+
+pytestmark = pytest.mark.extended
 
 
 def test_history_includes_a_switchover_without_writes_and_restores_a_lost_record(

@@ -6,11 +6,13 @@ import time
 from base64 import b64decode
 from collections.abc import Callable
 
+import pytest
 from support.command_line import CommandLine
 
 from pycluster.client import Cluster
 
 
+@pytest.mark.extended
 def test_hotkeys_lists_the_hottest_and_the_biggest_key(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:

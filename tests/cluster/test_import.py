@@ -106,7 +106,7 @@ def target(cluster: LocalCluster) -> Iterator[Any]:
         client.flushall()
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("valkey")
 @pytest.mark.parametrize("binary", SERVERS)
 def test_import_under_write_load_copies_all_data(
     binary: Callable[[], str], tmp_path: Path, cluster: LocalCluster, target: Any
@@ -128,6 +128,7 @@ def test_import_under_write_load_copies_all_data(
         assert not writer.is_alive()
 
 
+@pytest.mark.extended
 def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     settings = Authority.make(tmp_path / "authority").issue("host")
     port = str(free_port())
@@ -148,6 +149,7 @@ def test_import_from_a_tls_server(tmp_path: Path, cluster: LocalCluster, target:
         assert target.get("key") == b"without a client certificate"
 
 
+@pytest.mark.extended
 def test_import_from_a_tls_server_into_a_redis_port(tmp_path: Path, command_line: CommandLine) -> None:
     settings = Authority.make(tmp_path / "authority").issue("host")
     tls = [word for name, path in settings.items() for word in (f"--{name}", path)]
@@ -172,6 +174,7 @@ def test_import_from_a_tls_server_into_a_redis_port(tmp_path: Path, command_line
             assert target.get("key") == login.encode()
 
 
+@pytest.mark.extended
 def test_import_with_dir_authenticates_as_the_internal_user(tmp_path: Path) -> None:
     """Without `--to`, the import authenticates as the cluster's internal user, regardless of its ACLs."""
     settings = {"requirepass": "theirs", **Authority.make(tmp_path / "authority").issue("host")}
@@ -224,6 +227,7 @@ async def test_flushslot_on_the_source_deletes_the_imported_keys(
         assert_equal(source, target)
 
 
+@pytest.mark.extended
 def test_import_from_a_cluster_copies_all_primaries(cluster: LocalCluster, target: Any) -> None:
     with LocalCluster(nodes=2, replicas=0) as origin, redis.RedisCluster(*origin.address) as source:
         for number in range(300):
@@ -235,6 +239,7 @@ def test_import_from_a_cluster_copies_all_primaries(cluster: LocalCluster, targe
         assert_equal(source, target)
 
 
+@pytest.mark.extended
 def test_import_follow_cuts_over_on_sigint(tmp_path: Path, cluster: LocalCluster, target: Any) -> None:
     with server(str(oracle_binary()), tmp_path, password="secret") as source:
         source.set("before", 1)
@@ -268,7 +273,7 @@ def test_imported_transactions_are_atomic(tmp_path: Path, cluster: LocalCluster,
         assert_equal(source, target)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize(("backlog", "resyncs"), [("10mb", 0), ("16kb", 1)], ids=["partial resync", "all"])
 def test_import_resumes_after_a_disconnect(
     tmp_path: Path, cluster: LocalCluster, target: Any, backlog: str, resyncs: int
@@ -317,6 +322,7 @@ def test_connection_and_auth_failures_give_a_one_line_error(
         _assert_refused(run_import(f"redis://127.0.0.1:{port}", cluster), "a password is required")
 
 
+@pytest.mark.extended
 def test_import_fails_if_the_target_evicts_keys(tmp_path: Path) -> None:
     settings = {"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru"}
     with (

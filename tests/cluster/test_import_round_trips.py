@@ -20,6 +20,8 @@ from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_in
 from pycluster.transfer.progress import PlainProgress
 from pycluster.transfer.run import Import, ImportPlan
 
+pytestmark = pytest.mark.extended
+
 QUIET_S = 0.1
 """The time that the import's threads get to join a round."""
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"

@@ -10,7 +10,6 @@ import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S
 from support.processes import running
-from support.sampling import rotating
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor import LocalCluster
@@ -44,7 +43,7 @@ def test_context_manager_starts_a_cluster_and_cleans_up() -> None:
     assert not any(pid and ProcessIdentity.from_pid(pid) for pid in pids)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_automatic_plain_and_memcached_ports_do_not_collide_with_node_ports(replicas: int) -> None:
     with LocalCluster(nodes=1 + replicas, replicas=replicas, plain_port=0, memcached_port=0) as cluster:
@@ -53,7 +52,7 @@ def test_automatic_plain_and_memcached_ports_do_not_collide_with_node_ports(repl
             assert client.ping()
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 def test_async_context_manager_starts_a_cluster(backend: str, tmp_path: Path) -> None:
     async def use() -> str:
@@ -97,6 +96,7 @@ def test_accessors_raise_before_start() -> None:
     cluster.stop()
 
 
+@pytest.mark.extended
 def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None:
     code = (
         "import sys; from pycluster.supervisor import LocalCluster\n"
@@ -116,7 +116,7 @@ def test_cluster_stops_when_its_parent_process_is_killed(tmp_path: Path) -> None
     assert wait_for_exit(nodes, timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
-@rotating
+@pytest.mark.extended
 def test_fixtures_share_one_cluster_of_the_configured_size(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\npycluster_nodes = 2\npycluster_replicas = 1\n")
     # Keep the subprocess away from the ports that other workers have chosen but not bound yet.

@@ -78,6 +78,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert (refused.returncode, f"--memcached-port {port}` to add it" in refused.stderr) == (2, True)
 
 
+@pytest.mark.extended
 def test_concurrent_configuration_changes_are_serialized(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -101,6 +102,7 @@ def test_concurrent_configuration_changes_are_serialized(
         client_of(other).get("kept")
 
 
+@pytest.mark.extended
 def test_memcached_port_can_share_a_database_of_a_plain_port(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -132,6 +134,7 @@ def test_memcached_port_can_share_a_database_of_a_plain_port(
         client_of(port).get("elsewhere")
 
 
+@pytest.mark.extended
 def test_delayed_flush_all_survives_a_failover() -> None:
     with MemcachedCluster() as cluster:
         cluster.wait_for_replica().close()

@@ -5,11 +5,11 @@ import os
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 import redis
 from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
 from support.ports import free_port
-from support.sampling import rotating
 from support.value_sizes import changing_size
 
 MIB = 1 << 20
@@ -86,7 +86,7 @@ def test_lower_limit_does_not_evict_under_the_policy_that_it_replaces(
         assert (limit(port), client.dbsize()) == ((4, "noeviction"), 4_000)
 
 
-@rotating
+@pytest.mark.extended
 def test_redis_port_is_reported_before_it_is_full_and_its_limit_is_never_lowered(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:

@@ -20,6 +20,8 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 READERS_COUNT = 6
 REQUEST = encode([b"MGET", *[b"report"] * 2_000])
 """Its reply takes 20 MB."""

@@ -161,6 +161,7 @@ def test_error_names_with_line_separators_are_escaped(cli: CommandLine) -> None:
     wait_until(lambda: get(cli, "/ready") == (200, "ready\n"), "readiness")
 
 
+@pytest.mark.extended
 def test_processes_show_their_role_and_port_in_ps(command_line: CommandLine) -> None:
     port = find_free_port_range(4)
     ports = ("--port", port, "--bus-port", port + 1, "--proxy-port", port + 2, "--metrics-port", port + 3)
@@ -250,6 +251,7 @@ def test_metrics_server_can_be_disabled_and_reenabled(cli: CommandLine) -> None:
     )
 
 
+@pytest.mark.extended
 def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, tmp_path: Path) -> None:
     authority = Authority.make(tmp_path / "ca")
     settings, client_files = authority.issue("server"), authority.issue("client")

@@ -11,7 +11,6 @@ from typing import Any, Protocol
 import pytest
 import redis
 from support.cluster_state import complete_report, wait_in_sync
-from support.sampling import rotating
 from support.slot_transfers import SlotTransfer, transfer_between
 from support.waiting import wait_until
 
@@ -248,7 +247,7 @@ def test_migration_preserves_keys_of_every_type(cluster: LocalCluster, client: C
         assert details() == before
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.parametrize("end", ["source", "target"])
 def test_migration_loses_nothing_when_source_or_target_is_killed(
     cluster: LocalCluster, client: Cluster[str], end: str

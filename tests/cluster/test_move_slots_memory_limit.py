@@ -16,6 +16,8 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 SETTINGS = {"maxmemory-policy": "allkeys-lru", "eviction-protect": "*job:*", "repl-backlog-size": "1mb"}
 SIMILAR_KEYS = 5_000
 """About 20 MB of values, which take under 1 MB if the dictionary has their templates."""

@@ -28,6 +28,8 @@ from pycluster.transfer.backup.writer import DirectoryWriter
 from pycluster.transfer.endpoints import cluster_endpoint
 from pycluster.transfer.errors import SourceError
 
+pytestmark = pytest.mark.extended
+
 SLOT = 3300
 KEYS = [f"{{b}}{number}" for number in range(10)]
 """All of these keys hash to `SLOT`."""
@@ -187,7 +189,6 @@ def test_key_that_migrates_between_the_two_snapshots_is_counted_and_restored_onc
     assert_all_are_restored(tmp_path, target)
 
 
-@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("is_closed", [False, True])
 def test_backup_includes_a_slot_whose_migration_starts_during_the_snapshot(
     pair: Pair, target: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_closed: bool

@@ -17,6 +17,8 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 CONTAINER = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 EARLY_SIGTERM = """

@@ -122,6 +122,7 @@ def test_primary_crash_causes_no_refused_connections(cluster: LocalCluster, clie
     assert len(connected.result()) <= 2
 
 
+@pytest.mark.extended
 def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -154,6 +155,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert len(command_line.status()["nodes"]) == 2
 
 
+@pytest.mark.extended
 def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: CommandLine) -> None:
     port, plain_port = find_free_port_range(4), free_port()
     port_args = ("--port", str(port), "--plain-port", str(plain_port))

@@ -25,6 +25,7 @@ def _has(port: int, key: str) -> bool:
         return False
 
 
+@pytest.mark.extended
 def test_unreplicated_data_survives_node_restarts_but_not_cluster_shutdown(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     args = ("--nodes", "1", "--replicas", "0", "--port", str(port))
@@ -56,6 +57,7 @@ def test_primary_and_replica_terminated_together_lose_nothing(command_line: Comm
     wait_until(lambda: _has(port, "key") or _has(port + 1, "key"), "the restart")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("first", "then"), [("yes", "no"), ("no", "yes")])
 def test_newest_data_file_is_loaded_when_appendonly_is_toggled(
     command_line: CommandLine, first: str, then: str

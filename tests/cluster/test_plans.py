@@ -2,12 +2,14 @@
 
 from pathlib import Path
 
+import pytest
 import redis
 from support.command_line import CommandLine
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
+@pytest.mark.extended
 def test_dry_runs_and_a_restored_start_command(command_line: CommandLine) -> None:
     port, path = find_free_port_range(3), command_line.path
     queue = port + 2

@@ -134,6 +134,7 @@ def follow_doctor(command_line: CommandLine, port: int, problem: str, command: s
     assert not any(each["disk_problem"] for each in command_line.complete_status()["nodes"])
 
 
+@pytest.mark.extended
 def test_replica_with_the_only_snapshot_is_removed_only_after_the_primary_has_saved(
     command_line: CommandLine, recovered: CommandLine
 ) -> None:
@@ -155,6 +156,7 @@ def test_replica_with_the_only_snapshot_is_removed_only_after_the_primary_has_sa
     assert node(port).dbsize() == KEYS
 
 
+@pytest.mark.extended
 def test_missing_append_only_file_is_reported(command_line: CommandLine, recovered: CommandLine) -> None:
     port = start(command_line, 1, 0, *AOF)
     node(port).mset(DATA)
@@ -183,6 +185,7 @@ def test_cluster_without_persistence_writes_no_data_files(command_line: CommandL
     assert not [*command_line.path.rglob("*.rdb")]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("args", [(), pytest.param(AOF, marks=pytest.mark.extended)], ids=["default", "aof"])
 @pytest.mark.parametrize("command", ["restore", "import"])
 def test_copied_keys_survive_a_power_failure_right_after_the_command(
@@ -220,6 +223,7 @@ def test_restore_fails_if_a_replica_cannot_save(command_line: CommandLine, tmp_p
     assert dump_of(command_line, port + 1).is_file()
 
 
+@pytest.mark.extended
 def test_keys_of_migrated_slots_in_an_old_snapshot_cause_no_eviction(
     command_line: CommandLine, recovered: CommandLine
 ) -> None:

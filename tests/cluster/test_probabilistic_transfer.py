@@ -84,6 +84,7 @@ def answers(client: Cluster[bytes]) -> list[Any]:
     ]
 
 
+@pytest.mark.extended
 def test_redis_file_survives_restore_backup_and_import(
     cluster: LocalCluster, source: Any, target: Any, tmp_path: Path
 ) -> None:

@@ -84,6 +84,7 @@ def test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted(
     assert command_line.complete_status()["state"] == "ok"
 
 
+@pytest.mark.extended
 def test_primary_that_shuts_down_without_a_bus_is_preferred_to_a_lagging_replica(
     up: Up, command_line: CommandLine
 ) -> None:
@@ -142,6 +143,7 @@ def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandL
     assert after[str(port + 1)] == before[str(port + 1)]
 
 
+@pytest.mark.extended
 def test_status_and_down_work_without_a_supervisor(up: Up, command_line: CommandLine) -> None:
     up()
     before = command_line.pids()
@@ -175,6 +177,7 @@ def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: 
     assert wait_for_exit([new_bus], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
 
 
+@pytest.mark.extended
 def test_killed_fork_server_is_replaced_without_affecting_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()

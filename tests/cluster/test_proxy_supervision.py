@@ -18,7 +18,6 @@ import pytest
 import redis
 import trio
 from support.command_line import CommandLine
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.node.proxy.spec import default_workers
@@ -103,6 +102,7 @@ def counting(port: int) -> Iterator[list[int]]:
         running.result()
 
 
+@pytest.mark.extended
 def test_ports_change_without_disconnecting_other_clients(command_line: CommandLine) -> None:
     port = start(command_line)
     plain, fronted, memcached = (find_free_port_range(1) for _ in range(3))
@@ -130,6 +130,7 @@ def test_ports_change_without_disconnecting_other_clients(command_line: CommandL
     assert "proxy_ports" not in command_line.directory.config_file.read_text()
 
 
+@pytest.mark.extended
 def test_changed_settings_reach_the_proxy(command_line: CommandLine) -> None:
     port = start(command_line)
     with Connection(port) as client:
@@ -165,6 +166,7 @@ def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line
         Connection(port)
 
 
+@pytest.mark.extended
 def test_restarts_under_load_close_no_connection_and_lose_no_reply(command_line: CommandLine) -> None:
     port = start(command_line, replicas=1)
     proxies = {proxy_of(command_line)}
@@ -269,7 +271,7 @@ def test_zero_workers_restore_the_default(command_line: CommandLine) -> None:
     assert workers == default_workers(usable_cores_count())
 
 
-@rotating
+@pytest.mark.extended
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
     metrics_port = find_free_port_range(1)
     port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2", *NO_WATCHDOG)

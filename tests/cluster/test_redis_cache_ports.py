@@ -19,6 +19,7 @@ def start(command_line: CommandLine, *options: str) -> None:
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", port, *options)
 
 
+@pytest.mark.extended
 def test_ports_keep_their_data_when_added_and_converted(command_line: CommandLine) -> None:
     port, cache_port = find_free_port_range(1), find_free_port_range(1)
     start(command_line, "--plain-port", str(port), "--maxmemory-policy", "allkeys-lru")

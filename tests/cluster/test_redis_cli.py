@@ -21,6 +21,8 @@ from support.waiting import wait_until
 from pycluster.client import Cluster
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 KEYS = 2_000
 
 
@@ -121,7 +123,6 @@ def node_id(port: int) -> str:
     return str(call(port, "CLUSTER", "MYID"))
 
 
-@pytest.mark.extended("test_fix_repairs_open_and_unassigned_slots")
 def test_reshard_and_rebalance_work_under_load(port: int) -> None:
     assert "[OK] All 16384 slots covered." in manage("check", port)
     with load(port) as counts:
@@ -164,7 +165,6 @@ def test_info_call_and_backup_work(port: int, tmp_path: Path) -> None:
     assert len(list((tmp_path / "backup").glob("*.rdb"))) == 3
 
 
-@pytest.mark.extended("test_info_call_and_backup_work")
 def test_import_copies_a_standalone_server(port: int, tmp_path: Path) -> None:
     source = start_redis(tmp_path / "source")
     try:

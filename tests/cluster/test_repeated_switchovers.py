@@ -5,6 +5,7 @@ import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 import redis
 from support.waiting import attempts_until_timeout
 
@@ -36,6 +37,7 @@ def promote(node: redis.Redis) -> None:
         assert error.startswith(RETRYABLE_ERRORS)
 
 
+@pytest.mark.extended
 def test_back_to_back_switchovers_do_not_time_out_or_lose_writes():
     with LocalCluster(nodes=3, replicas=2) as cluster, contextlib.ExitStack() as stack:
         nodes = [

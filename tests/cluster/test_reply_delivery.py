@@ -3,6 +3,7 @@
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 import redis
 from support.command_line import CommandLine
 from support.ports import free_port
@@ -14,6 +15,7 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 HOST = "127.0.0.1"
 
 
+@pytest.mark.extended
 def test_slow_clients_get_their_replies_through_a_restart_and_down(command_line: CommandLine) -> None:
     plain_port, memcached_port = free_port(), free_port()
     command_line.succeed(

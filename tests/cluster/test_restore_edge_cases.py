@@ -26,6 +26,8 @@ from pycluster.transfer.backup.restore_plan import RestorePlan
 from pycluster.transfer.backup.restore_run import RestoreRun
 from pycluster.transfer.backup.targets import resolve_targets
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:

@@ -8,9 +8,9 @@ import redis
 from support.backups import succeed
 from support.command_line import CommandLine
 from support.ports import free_port
-from support.sampling import rotating
 
 
+@pytest.mark.extended
 def test_restore_settings_applies_cache_size_and_per_port_settings(command_line: CommandLine) -> None:
     port = free_port()
     topology_args = ("--nodes", "1", "--replicas", "0", "--port", str(free_port()))
@@ -83,7 +83,7 @@ def test_restore_settings_never_silently_evicts_keys(
         assert client.dbsize() < 25
 
 
-@rotating
+@pytest.mark.extended
 def test_restore_settings_rebuilds_ports_and_a_port_restore_stays_in_scope(
     command_line: CommandLine, tmp_path: Path
 ) -> None:

@@ -11,7 +11,6 @@ import redis
 from client_servers.django_backend import url
 from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import run_command
-from support.sampling import rotating
 
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock, SemanticCache, SpreadKeys
@@ -172,7 +171,7 @@ def fill(plain: Any, policy: str) -> None:
             plain.set(f"job:{number}", rng.randbytes(4_000))
 
 
-@rotating
+@pytest.mark.extended
 def test_backup_of_a_full_port_fits_that_port(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
     fill(plain, "noeviction")
     keys, backup = plain.dbsize(), tmp_path / "backup"
@@ -189,6 +188,7 @@ def test_backup_of_a_full_port_fits_that_port(cluster: LocalCluster, plain: Any,
     assert plain.dbsize() < 0.8 * keys
 
 
+@pytest.mark.extended
 def test_restore_of_a_full_cache_can_be_repeated(cluster: LocalCluster, plain: Any, tmp_path: Path) -> None:
     fill(plain, "allkeys-lru")
     keys, backup = plain.dbsize(), tmp_path / "backup"
@@ -213,6 +213,7 @@ def test_no_prefix_revives_a_tag(cluster: LocalCluster, client: Any, tmp_path: P
     assert "'page:etag:users'" in output
 
 
+@pytest.mark.extended
 def test_large_key_warns_of_oom_and_does_not_inflate_later_backups(
     cluster: LocalCluster, plain: Any, tmp_path: Path
 ) -> None:

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import redis
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
-from support.sampling import rotating
 
 from pycluster.supervisor.changes import ownership
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
@@ -53,7 +52,7 @@ def program(cluster: CommandLine) -> list[str]:
     return command
 
 
-@rotating
+@pytest.mark.extended
 def test_root_leaves_only_files_of_the_directorys_owner(cluster: CommandLine, program: list[str]) -> None:
     def run(*args: str, user: str | None = None, status: int = 0) -> str:
         command = [*program, *args, "--dir", str(cluster.path)]
@@ -120,7 +119,7 @@ def mount_with_fs_group(volume: Path) -> None:
         path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
 
 
-@rotating
+@pytest.mark.extended
 def test_arbitrary_uid_takes_over_a_group_writable_volume(cluster: CommandLine, program: list[str]) -> None:
     first, second, port = UID_WITHOUT_ACCOUNT, UID_WITHOUT_ACCOUNT + 1, find_free_port_range(2)
     up = f"up --detach --nodes 1 --replicas 0 --appendonly yes --port {port} --bus-port {port + 1}".split()

@@ -15,7 +15,6 @@ import pytest
 import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
-from support.sampling import rotating
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -124,7 +123,7 @@ class Load:
         return calls
 
 
-@rotating
+@pytest.mark.extended
 def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=6, replicas=1)
     redis_py = partial(redis.RedisCluster, decode_responses=True)
@@ -144,6 +143,7 @@ def test_scaling_from_three_to_five_primaries_and_back_under_load(up: Up, comman
     assert command_line.complete_status()["state"] == "ok"
 
 
+@pytest.mark.extended
 def test_interrupted_move_slots_is_consistent_and_resumable(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=0)
     client = Cluster("127.0.0.1", port)

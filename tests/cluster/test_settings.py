@@ -36,6 +36,7 @@ def test_data_survives_node_and_cluster_restarts(up: Up, command_line: CommandLi
     assert _node(port).get("key") == "value"
 
 
+@pytest.mark.extended
 def test_bind_address_can_change_only_while_the_cluster_is_down(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     refused = command_line.run("up", "--bind", "127.0.0.2")
@@ -63,6 +64,7 @@ def test_lost_state_is_rebuilt_from_the_nodes_files(up: Up, command_line: Comman
         assert client.get("key") == "value"
 
 
+@pytest.mark.extended
 def test_cluster_without_save_points_warns_until_saving_is_enabled(command_line: CommandLine) -> None:
     port = find_free_port_range(1)
     # Earlier releases created clusters without save points by default.
@@ -82,6 +84,7 @@ def test_cluster_without_save_points_warns_until_saving_is_enabled(command_line:
     assert _node(port).get("key") == "value"
 
 
+@pytest.mark.extended
 def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
@@ -113,6 +116,7 @@ def test_up_applies_settings_to_a_running_cluster(up: Up, command_line: CommandL
     assert _node(port, password="secret").config_get("tcp-backlog") == {"tcp-backlog": "100"}
 
 
+@pytest.mark.extended
 def test_start_keeps_config_rewrite_values(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     options = ("--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru", "--appendonly", "no")
@@ -138,6 +142,7 @@ def test_config_rewrite_saves_a_return_to_the_startup_value(up: Up, command_line
     assert node.config_get("maxmemory-policy") == {"maxmemory-policy": "noeviction"}
 
 
+@pytest.mark.extended
 def test_config_rewrite_value_persists_until_up_changes_the_setting(
     up: Up, command_line: CommandLine
 ) -> None:
@@ -210,6 +215,7 @@ def _watch_ack_replicas(command_line: CommandLine, ports: list[int]) -> Iterator
     assert all(assumed <= required for assumed, required in seen), seen
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_supervised", [True, False], ids=["live", "without a supervisor"])
 def test_bus_never_overestimates_required_acks_during_reconfiguration(
     up: Up, command_line: CommandLine, is_supervised: bool

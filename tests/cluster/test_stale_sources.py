@@ -21,7 +21,6 @@ from support.ports import free_port
 from support.processes import running
 from support.programs import require_program
 from support.real_server import server
-from support.sampling import rotating
 from support.shell_blocks import CHECKOUT
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -253,7 +252,7 @@ def test_confirmed_data_is_backed_up_while_the_replica_is_down(cluster: LocalClu
         wait_until(lambda: client.wait(1, 100) == 1, "the replica's reconnect")
 
 
-@rotating
+@pytest.mark.extended
 def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, tmp_path: Path) -> None:
     primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
     assert replica.pid is not None

@@ -11,6 +11,7 @@ from support.waiting import wait_until
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 
+@pytest.mark.extended
 def test_replica_that_lacks_keys_is_promoted_only_after_a_full_sync(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed(*f"up --detach --nodes 2 --replicas 1 --port {port} --replica-read-only no".split())

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 
+import pytest
 import redis
 from support.command_line import CommandLine
 from support.waiting import attempts_until_timeout, wait_until
@@ -14,6 +15,7 @@ from support.waiting import attempts_until_timeout, wait_until
 from pycluster.supervisor.directory import adoption
 
 
+@pytest.mark.extended
 def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     with redis.Redis(port=port) as client:

@@ -83,7 +83,7 @@ def test_q_quits_after_suspend_and_resume(tmp_path: Path) -> None:
         top.expect_exit()
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("15")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT])
 def test_signal_restores_the_terminal(tmp_path: Path, signum: signal.Signals) -> None:
     with running_top(tmp_path) as top:

@@ -19,6 +19,8 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.monitoring.connections import control
 
+pytestmark = pytest.mark.extended
+
 Up = Callable[..., int]
 
 

@@ -50,7 +50,7 @@ def test_cluster_restarts_without_options_after_down(up: Up, command_line: Comma
     assert [node["node_id"] for node in after["nodes"]] == [node["node_id"] for node in before["nodes"]]
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("15")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM])
 def test_signal_to_foreground_up_stops_the_cluster_cleanly(
     command_line: CommandLine, signum: signal.Signals
@@ -95,6 +95,7 @@ def test_restart_replaces_only_the_given_node(up: Up, command_line: CommandLine)
     assert command_line.complete_status()["state"] == "ok"
 
 
+@pytest.mark.extended
 def test_status_lists_nodes_and_exits_nonzero_when_the_cluster_is_down(
     up: Up, command_line: CommandLine
 ) -> None:
@@ -132,6 +133,7 @@ def test_setting_passed_to_up_reaches_every_node(command_line: CommandLine) -> N
         assert settings["hz"] == "20"
 
 
+@pytest.mark.extended
 def test_cluster_stopped_during_supervisor_reexec_stays_down(
     up: Up, command_line: CommandLine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

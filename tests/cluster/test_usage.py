@@ -30,6 +30,8 @@ from pycluster.supervisor.metrics.usage.port_sampler import Budget
 from pycluster.supervisor.metrics.usage.report import PortUsage, collect_usage
 from pycluster.supervisor.monitoring.connections.bus_watchdog import query_bus_status
 
+pytestmark = pytest.mark.extended
+
 TOLERANCE = 0.03
 UNHURRIED = ("--time", "100")
 """Keeps a slow machine from cutting the samples short."""

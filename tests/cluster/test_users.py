@@ -50,6 +50,7 @@ def test_cluster_works_with_the_default_user_disabled(command_line: CommandLine,
     assert (down.returncode, down.stderr) == (0, "")
 
 
+@pytest.mark.extended
 def test_up_user_option_replaces_the_configured_users(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=2)
     pids = command_line.pids()
@@ -75,6 +76,7 @@ def test_up_user_option_replaces_the_configured_users(up: Up, command_line: Comm
     assert _node(port).acl_users() == ["bob", "default"]
 
 
+@pytest.mark.extended
 def test_last_given_user_or_aclfile_option_wins(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
     port = up(nodes=1)
     users = tmp_path / "users.acl"
@@ -97,6 +99,7 @@ def test_last_given_user_or_aclfile_option_wins(up: Up, command_line: CommandLin
         assert _node(port).acl_users() == ["bob", "default"]
 
 
+@pytest.mark.extended
 def test_acl_file_overrides_cluster_wide_users(up: Up, command_line: CommandLine, tmp_path: Path) -> None:
     port, users = up(nodes=1), tmp_path / "users.acl"
     command_line.succeed("acl", "set", "bob", "on", ">old")
@@ -131,6 +134,7 @@ def test_changed_acl_file_is_reported_and_loaded_without_a_restart(
     assert (_node(port).acl_users(), command_line.pids()) == (["bob", "default"], pids)
 
 
+@pytest.mark.extended
 def test_config_rewrite_persists_users_until_up_replaces_them(up: Up, command_line: CommandLine) -> None:
     port = up(nodes=1)
     node = _node(port)
@@ -161,6 +165,7 @@ def _is_busy(node: Any) -> bool:
     return False
 
 
+@pytest.mark.extended
 def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     command_line.succeed(

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeAlias
 
+import pytest
 from support.threads import run_concurrently
 from support.waiting import attempts_until_timeout, wait_until
 
@@ -40,6 +41,7 @@ def work_on_list(client: Client, worker: str) -> list[str]:
     return taken
 
 
+@pytest.mark.extended
 def test_blocking_list_queue_processes_every_job_exactly_once(connect: Connect) -> None:
     producers = [connect(node_index) for node_index in range(3)]
     workers = [connect(node_index) for node_index in range(3, 6)]

@@ -89,7 +89,7 @@ def test_command_lists_cover_all_string_and_bitmap_commands(node: Server) -> Non
     assert {name.text for names in categories for name in names} <= covered
 
 
-@pytest.mark.sample(cases=5)
+@pytest.mark.gate_cases("valkey-40", "valkey-20000", "valkey-131072", "uncompressed-500", "uncompressed-5000")
 @pytest.mark.parametrize("value", VALUES, ids=len)
 @pytest.mark.parametrize(
     ("oracle_name", "lines"),

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 import pytest
 from differential.pair import Pair
 from differential.wire import Wire
-from support.sampling import rotating
 
 KEYS_COUNT = 10_000
 CAPACITY_KEYS = 2_000
@@ -78,7 +77,7 @@ def _hit_rates(pair: Pair, policy: bytes, trace: list[bytes]) -> list[float]:
     return [count / len(trace) for count in hits]
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "policy",
     [

@@ -18,6 +18,7 @@ def _corners(rng: random.Random, longitude: float, latitude: float, size: float)
     return (b"BYPOLYGON", b"%d" % count, *degrees)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("size", [0.01, 1.0, 20.0, 90.0])
 def test_polygon_search_returns_same_members_as_valkey(pair: Pair, size: float) -> None:
     rng = random.Random(size)

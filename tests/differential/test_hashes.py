@@ -19,7 +19,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
 )
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("512-64", "3-64")
 @pytest.mark.parametrize(("entries", "value"), [(b"512", b"64"), (b"3", b"64"), (b"0", b"0"), (b"8", b"5kb")])
 def test_hash_encoding_matches_valkey_after_every_change(pair: Pair, entries: bytes, value: bytes) -> None:
     @example_settings(40)
@@ -99,7 +99,7 @@ def test_field_expiry_conditions_match_valkey(pair: Pair) -> None:
     pair.check(commands)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("3")
 @pytest.mark.parametrize("resp", [2, 3])
 def test_large_hash_matches_valkey(pair: Pair, resp: int) -> None:
     fill: list[Argv] = [

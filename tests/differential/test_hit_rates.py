@@ -68,6 +68,7 @@ def _rates(
     return rates
 
 
+@pytest.mark.extended
 def test_s3fifo_hit_rate_matches_libcachesim(
     subject: Server, cache: Connection, traces: list[Trace], capacity_bytes: int
 ) -> None:
@@ -79,6 +80,7 @@ def test_s3fifo_hit_rate_matches_libcachesim(
     assert all(one > other - 6 for one, other in zip(ours, theirs, strict=True)), by_trace
 
 
+@pytest.mark.extended
 def test_s3fifo_keeps_sessions_that_exact_lru_keeps(
     subject: Server, cache: Connection, capacity_bytes: int
 ) -> None:
@@ -98,7 +100,7 @@ def test_promoted_replica_keeps_most_of_the_hit_rate(traces: list[Trace]) -> Non
     assert new > old - 7
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.extended
 @pytest.mark.parametrize("policy", ["allkeys-s3fifo", "allkeys-wtinylfu"])
 @pytest.mark.parametrize("command", ["SET {}", "HSET {} field", "RPUSH {}"])
 def test_large_unread_values_do_not_evict_small_hot_keys(
@@ -134,6 +136,7 @@ def test_new_small_keys_survive_in_a_cache_full_of_large_values(
         assert client.exists(*sessions) >= 1_900
 
 
+@pytest.mark.extended
 def test_wtinylfu_hit_rate_matches_caffeine(
     subject: Server, cache: Connection, traces: list[Trace], capacity_bytes: int
 ) -> None:

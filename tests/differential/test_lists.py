@@ -17,7 +17,7 @@ changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(
 )
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.extended
 @pytest.mark.parametrize("size", [b"-2", b"-1", b"-5", b"0", b"1", b"4", b"100"])
 def test_list_encoding_matches_valkey_after_every_change(pair: Pair, size: bytes) -> None:
     @example_settings(100)

@@ -55,6 +55,7 @@ def store(key: bytes, value: bytes) -> bytes:
     return b"set %s 5 0 %d noreply\r\n%s\r\n" % (key, len(value), value)
 
 
+@pytest.mark.extended
 def test_generated_text_and_meta_requests_get_identical_replies(
     servers: Servers, wires: list[MemcachedWire]
 ) -> None:

@@ -151,6 +151,7 @@ def ports() -> Iterator[list[int]]:
         yield engines.ports
 
 
+@pytest.mark.extended
 def test_replies_during_slot_migration_match_valkey(ports: list[int], valkey_ports: list[int]) -> None:
     ours, theirs = replies(ports), replies(valkey_ports)
     # Valkey treats an undeclared key that is still on the source as missing.

@@ -217,7 +217,7 @@ def test_dump_payloads_are_restored_and_corrupt_ones_rejected(
         ours.call(b"FLUSHALL")
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("Valkey")
 def test_corrupt_rdb_file_aborts_startup_with_file_name_and_offset(filled: Server, tmp_path: Path) -> None:
     with filled.connect() as theirs:
         assert theirs.call(b"SAVE").raw == b"+OK\r\n"

@@ -32,7 +32,7 @@ def pair(oracle: Server) -> Iterator[Pair]:
         yield Pair(port, oracle, load_rules())
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.gate_cases("string", "transaction", "scripting")
 @pytest.mark.parametrize("group", ["string", "list", "generic", "stream", "transaction", "scripting"])
 def test_generated_sequences_match_valkey(pair: Pair, supported: frozenset[str], group: str) -> None:
     shrinking = ShrinkingLimit()

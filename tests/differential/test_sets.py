@@ -28,7 +28,7 @@ def _on_few_keys(argv: Argv) -> Argv:
 changes = st.one_of([COMMANDS[name] for name in CHANGES]).map(_on_few_keys)
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("limits0", "limits1")
 @pytest.mark.parametrize(
     "limits",
     [DEFAULTS, (b"4", b"3", b"64"), (b"0", b"0", b"0"), (b"1000", b"300", b"2"), (b"3", b"1000", b"9")],
@@ -106,7 +106,7 @@ def test_set_operations_match_valkey_for_all_encodings(pair: Pair, resp: int) ->
     pair.check(commands, resp=resp)
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.extended
 @pytest.mark.parametrize("name", SETS)
 def test_set_size_and_encoding_after_spop_match_valkey(pair: Pair, name: bytes) -> None:
     size = len(SETS[name])

@@ -4,11 +4,10 @@ import random
 import re
 import shlex
 import shutil
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import redis
@@ -23,7 +22,7 @@ from pycluster.chaos.topology import Topology
 from pycluster.cluster.placement.layout import KEPT_SHARE_MIN
 from pycluster.supervisor.hints import DIRECTORY_DEFAULT
 
-Test = TypeVar("Test", bound=Callable[..., None])
+RUNBOOK_TIMEOUT_S = 900
 
 REDIS_PORT, CACHE_PORT = 6379, 6380
 PORTS_AND_CACHE = f"--redis-port {REDIS_PORT} --cache-port {CACHE_PORT} --cache 64mb"
@@ -35,12 +34,6 @@ BATCH_KEYS_COUNT = 25
 JOBS_COUNT = 100
 EVICTED_SHARE_MAX = 0.05
 """A full node evicts a few keys whenever its buffers grow. A lost shard is a far larger share."""
-
-
-def sampled(test: Test) -> Test:
-    """Give a runbook a long timeout, and run it in CI only if it is in the seeded sample."""
-    marked: Test = pytest.mark.sample(cases=2, group="runbooks")(pytest.mark.timeout(900)(test))
-    return marked
 
 
 class Runbook:

@@ -6,13 +6,12 @@ import re
 import pytest
 from hosts.clients import cluster_client
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
-from support.sampling import rotating
 from support.waiting import wait_until
 
 VALUES = {f"key:{number}": str(number).encode() for number in range(20)}
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "consistency",
     [

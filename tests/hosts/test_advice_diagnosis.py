@@ -34,7 +34,6 @@ from pycluster.supervisor.processes.process import kill_all
 SILENT, FIREWALL, RECOVER = "not responding", "firewall", "recover --lost"
 
 pytestmark = pytest.mark.timeout(600)
-row = pytest.mark.sample(cases=3, group="diagnoses")
 
 
 def run_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:
@@ -105,7 +104,7 @@ def fetch(host: Host, path: str) -> str:
     return host.fetch(METRICS_PORT, path, f"default:{PASSWORD}", is_local=path == "/ready")[1]
 
 
-@row
+@pytest.mark.extended
 @pytest.mark.parametrize("port", [PORT, REDIS_PORT, CACHE_PORT])
 def test_maxclients_is_reached(cluster: DiagnosedCluster, port: int) -> None:
     cluster.faulty.cli.succeed("config", "set", "maxclients", "20")
@@ -119,7 +118,7 @@ def test_maxclients_is_reached(cluster: DiagnosedCluster, port: int) -> None:
     cluster.faulty.cli.succeed("config", "set", "maxclients", "10000")
 
 
-@row
+@pytest.mark.extended
 def test_file_descriptors_run_out(cluster: DiagnosedCluster) -> None:
     cli = cluster.faulty.cli
     cli.succeed("down")
@@ -128,7 +127,6 @@ def test_file_descriptors_run_out(cluster: DiagnosedCluster) -> None:
         cluster.apply(cluster.expect("client-limit .*open file limit.*ulimit"))
 
 
-@row
 def test_proxy_crashes(cluster: DiagnosedCluster) -> None:
     cluster.process("proxy").send_signal(signal.SIGABRT)
     finding = cluster.expect(f"proxy-crash .*SIGABRT.*lost all clients; clients of port {REDIS_PORT}")
@@ -139,40 +137,40 @@ def test_proxy_crashes(cluster: DiagnosedCluster) -> None:
     cluster.apply(finding)
 
 
-@row
+@pytest.mark.extended
 def test_node_is_killed_by_an_unknown_sender(cluster: DiagnosedCluster) -> None:
     cluster.process("node").send_signal(signal.SIGKILL)
     cluster.expect(f"killed .*{PORT}: .*the sender is unknown")
     cluster.faulty.cli.succeed("restart", str(PORT))
 
 
-@row
+@pytest.mark.extended
 @pytest.mark.usefixtures("without_watchdogs")
 def test_node_is_suspended(cluster: DiagnosedCluster) -> None:
     cluster.process("node").send_signal(signal.SIGSTOP)
     cluster.apply(cluster.expect(f"silent .*{PORT}: .*suspended.*kill -CONT", words=[SILENT]))
 
 
-@row
+@pytest.mark.extended
 @pytest.mark.usefixtures("without_watchdogs")
 def test_proxy_is_suspended(cluster: DiagnosedCluster) -> None:
     cluster.process("proxy").send_signal(signal.SIGSTOP)
     cluster.apply(cluster.expect("proxy .*suspended.*kill -CONT"))
 
 
-@row
+@pytest.mark.extended
 def test_supervisor_is_suspended(cluster: DiagnosedCluster) -> None:
     cluster.process("supervisor").send_signal(signal.SIGSTOP)
     cluster.apply(cluster.expect("supervisor .*suspended"))
 
 
-@row
+@pytest.mark.extended
 def test_supervisor_is_dead(cluster: DiagnosedCluster) -> None:
     cluster.faulty.cli.kill_supervisor()
     cluster.apply(cluster.expect("supervisor .*not running"))
 
 
-@row
+@pytest.mark.extended
 def test_script_never_ends(cluster: DiagnosedCluster) -> None:
     require_program("redis-cli")
     node = cluster.faulty.node()
@@ -181,7 +179,7 @@ def test_script_never_ends(cluster: DiagnosedCluster) -> None:
     cluster.apply(cluster.expect(f"silent .*{PORT}: .*BUSY.*abort the running script", words=[SILENT]))
 
 
-@row
+@pytest.mark.extended
 def test_replica_differs(cluster: DiagnosedCluster) -> None:
     primary = primary_host(cluster)
     others = [each for each in cluster.hosts if each != primary]
@@ -199,7 +197,7 @@ def test_replica_differs(cluster: DiagnosedCluster) -> None:
     wait_until(lambda: others[0].node().dbsize() == node.dbsize(), "the full sync")
 
 
-@row
+@pytest.mark.extended
 def test_memory_is_full(cluster: DiagnosedCluster) -> None:
     host = primary_host(cluster)
     host.cli.succeed("config", "set", "maxmemory", "16mb")
@@ -212,7 +210,7 @@ def test_memory_is_full(cluster: DiagnosedCluster) -> None:
     node.flushall()
 
 
-@row
+@pytest.mark.extended
 def test_disk_is_full(cluster: DiagnosedCluster) -> None:
     fill_disk(filler := cluster.faulty.folder / "filler")
     primary_host(cluster).set_once_writable("key", "x" * 100_000)
@@ -220,7 +218,7 @@ def test_disk_is_full(cluster: DiagnosedCluster) -> None:
     filler.unlink()
 
 
-@row
+@pytest.mark.extended
 def test_disk_is_slow(cluster: DiagnosedCluster) -> None:
     pid = cluster.process("node").pid
     threads = [
@@ -238,7 +236,7 @@ def test_disk_is_slow(cluster: DiagnosedCluster) -> None:
             tracer.kill()
 
 
-@row
+@pytest.mark.extended
 def test_full_sync_is_stuck_on_a_read_only_disk(cluster: DiagnosedCluster, tmp_path: Path) -> None:
     # A replica never stores a full sync on a tmpfs, which the usual host has.
     host = next(each for each in cluster.hosts[:2] if each != primary_host(cluster))
@@ -269,7 +267,7 @@ def test_full_sync_is_stuck_on_a_read_only_disk(cluster: DiagnosedCluster, tmp_p
     primary.flushall()
 
 
-@row
+@pytest.mark.extended
 def test_bus_port_is_blocked(cluster: DiagnosedCluster) -> None:
     with ExitStack() as stack:
         for side in ("sport", "dport"):
@@ -283,7 +281,7 @@ def test_bus_port_is_blocked(cluster: DiagnosedCluster) -> None:
         )
 
 
-@row
+@pytest.mark.extended
 def test_node_port_is_blocked(cluster: DiagnosedCluster) -> None:
     primary = primary_host(cluster)
     with blocked_replication([cluster.faulty], primary):
@@ -292,7 +290,7 @@ def test_node_port_is_blocked(cluster: DiagnosedCluster) -> None:
         cluster.expect(cause, words=[FIREWALL, SILENT])
 
 
-@row
+@pytest.mark.extended
 def test_certificate_has_expired(cluster: DiagnosedCluster) -> None:
     host = cluster.faulty
     host.cli.succeed("down")
@@ -302,7 +300,7 @@ def test_certificate_has_expired(cluster: DiagnosedCluster) -> None:
     cluster.authority.issue(host.machine.address)
 
 
-@row
+@pytest.mark.extended
 def test_host_has_a_wrong_secret(cluster: DiagnosedCluster) -> None:
     cli = cluster.faulty.cli
 
@@ -317,7 +315,7 @@ def test_host_has_a_wrong_secret(cluster: DiagnosedCluster) -> None:
     restart_with(secret)
 
 
-@row
+@pytest.mark.extended
 def test_follower_has_stopped(cluster: DiagnosedCluster) -> None:
     node = primary_host(cluster).node()
     then_ms = 1_000 * (node.time()[0] - 100)
@@ -328,7 +326,7 @@ def test_follower_has_stopped(cluster: DiagnosedCluster) -> None:
     follow_advice(cluster.faulty.cli, "follow --forget shop")
 
 
-@row
+@pytest.mark.extended
 def test_node_has_lost_its_bus(cluster: DiagnosedCluster) -> None:
     host, node = cluster.faulty, cluster.process("node")
     host.cli.kill_supervisor()
@@ -346,7 +344,7 @@ def test_node_has_lost_its_bus(cluster: DiagnosedCluster) -> None:
     cluster.apply(finding)
 
 
-@row
+@pytest.mark.extended
 def test_host_is_down(cluster: DiagnosedCluster) -> None:
     cluster.faulty.machine.kill_all()
     cluster.expect(
@@ -357,7 +355,7 @@ def test_host_is_down(cluster: DiagnosedCluster) -> None:
     cluster.faulty.cli.succeed("up", "--detach")
 
 
-@row
+@pytest.mark.extended
 def test_last_primary_does_not_return_from_a_power_cut(own_cluster: DiagnosedCluster) -> None:
     cluster = own_cluster
     missing = primary_host(cluster, REDIS_PORT)

@@ -6,12 +6,14 @@ from pathlib import Path
 
 import pytest
 from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
-from hosts.runbook import Runbook, sampled
+from hosts.runbook import RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.processes.process import kill_all, stop_all
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 UNREACHABLE = "unreachable from the other hosts"
 JOIN = {"HOST": "10.0.0.1", "BUSPORT": str(BUS_PORT), "FILE": "secret"}
@@ -63,7 +65,7 @@ def test_suspended_or_dead_witness_votes_again(runbook: Runbook) -> None:
     _check(witness)
 
 
-@sampled
+@pytest.mark.extended
 def test_witness_without_its_state_joins_again(runbook: Runbook) -> None:
     first, _second, witness = _start(runbook)
     witness.power_cut()
@@ -112,7 +114,7 @@ def test_witness_finds_hosts_that_have_moved(runbook: Runbook) -> None:
     _check(witness)
 
 
-@sampled
+@pytest.mark.extended
 def test_remote_node_recovers_from_the_loss_of_its_bus_or_its_host(runbook: Runbook) -> None:
     first, second, _witness = _start(runbook)
     second.cli.kill_supervisor()
@@ -127,7 +129,7 @@ def test_remote_node_recovers_from_the_loss_of_its_bus_or_its_host(runbook: Runb
     _check(first)
 
 
-@sampled
+@pytest.mark.extended
 def test_acknowledged_writes_resume_with_a_replacement_for_a_lost_replica(runbook: Runbook) -> None:
     first, second = runbook.hosts[:2]
     first.up("--nodes", "1", "--replicas", "0", "--consistency", "acknowledged")

@@ -13,15 +13,17 @@ from hosts.machines import (
     wait_for_placement,
     wait_for_voters,
 )
-from hosts.runbook import Runbook, sampled
+from hosts.runbook import RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 from support.programs import require_program
 from support.waiting import wait_until
 
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
-@sampled
+
+@pytest.mark.extended
 def test_missing_replicas_are_added(runbook: Runbook, single_host: Host) -> None:
     cli = single_host.cli
     replicas = [node["name"] for node in cli.complete_status()["nodes"] if node["role"] == "replica"]
@@ -31,7 +33,7 @@ def test_missing_replicas_are_added(runbook: Runbook, single_host: Host) -> None
     runbook.finish(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_acknowledged_mode_gets_a_second_replica(runbook: Runbook) -> None:
     host, problem = runbook.hosts[0], "acknowledged by the only replica"
     host.up("--nodes", "2", "--replicas", "1", "--consistency", "acknowledged")
@@ -39,7 +41,7 @@ def test_acknowledged_mode_gets_a_second_replica(runbook: Runbook) -> None:
     wait_until_resolved(host.cli, problem, source="status")
 
 
-@sampled
+@pytest.mark.extended
 def test_surplus_replicas_become_shards(runbook: Runbook) -> None:
     [first] = runbook.create(1, "--nodes 1 --replicas 0 --cache 32mb")
     second = runbook.hosts[1]
@@ -48,7 +50,7 @@ def test_surplus_replicas_become_shards(runbook: Runbook) -> None:
     runbook.finish(first, second)
 
 
-@sampled
+@pytest.mark.extended
 def test_half_migrated_slot_is_repaired(runbook: Runbook) -> None:
     require_program("redis-cli")
     [host] = runbook.create(1, "--nodes 2 --replicas 0")
@@ -63,7 +65,7 @@ def test_half_migrated_slot_is_repaired(runbook: Runbook) -> None:
     runbook.finish(host)
 
 
-@sampled
+@pytest.mark.extended
 def test_shard_on_one_host_gets_a_replica_on_another(runbook: Runbook) -> None:
     [first] = runbook.create(1, "--nodes 2 --replicas 1")
     second, problem = runbook.hosts[1], "all its replicas are on the same host"
@@ -78,7 +80,7 @@ def test_shard_on_one_host_gets_a_replica_on_another(runbook: Runbook) -> None:
     runbook.check(first, second)
 
 
-@sampled
+@pytest.mark.extended
 def test_unreplicated_hosts_get_replicas(runbook: Runbook) -> None:
     first, second = hosts = runbook.create(2, "--nodes 1 --placement auto --replicas 0 --cache 32mb")
     # This leaves enough memory for a replica of the Redis port, but not for one of the cache.
@@ -93,7 +95,7 @@ def test_unreplicated_hosts_get_replicas(runbook: Runbook) -> None:
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_only_host_with_a_bus_port_rebuilds_its_state(runbook: Runbook) -> None:
     [host] = runbook.create(1, "--nodes 2 --replicas 1")
     runbook.power_cut()
@@ -103,7 +105,7 @@ def test_only_host_with_a_bus_port_rebuilds_its_state(runbook: Runbook) -> None:
     runbook.finish(host)
 
 
-@sampled
+@pytest.mark.extended
 def test_host_without_its_state_joins_again(runbook: Runbook) -> None:
     first, _second, third = hosts = runbook.create()
     wait_for_voters(first, 3)

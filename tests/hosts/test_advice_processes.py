@@ -5,9 +5,10 @@ import shutil
 import signal
 import stat
 
+import pytest
 from hosts.checklist import PASSWORD
 from hosts.machines import PORT, Host
-from hosts.runbook import Runbook, sampled
+from hosts.runbook import RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 from support.programs import require_program
 from support.waiting import wait_until
@@ -18,6 +19,8 @@ from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME
 from pycluster.supervisor.duties.backup_schedule import SCHEDULE_FILE_NAME
 from pycluster.supervisor.monitoring.host import HostState
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 
 def _processes(host: Host) -> dict[str, ProcessIdentity]:
@@ -32,7 +35,7 @@ def _processes(host: Host) -> dict[str, ProcessIdentity]:
     }
 
 
-@sampled
+@pytest.mark.extended
 def test_suspended_processes_are_resumed(runbook: Runbook, single_host: Host) -> None:
     cli = single_host.cli
     # The bus would kill a silent node, and the supervisor's watchdogs would replace the other processes.
@@ -46,7 +49,7 @@ def test_suspended_processes_are_resumed(runbook: Runbook, single_host: Host) ->
     runbook.check(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_dead_processes_are_replaced(runbook: Runbook, single_host: Host) -> None:
     cli = single_host.cli
     for problem, process in _processes(single_host).items():
@@ -64,7 +67,7 @@ def test_dead_processes_are_replaced(runbook: Runbook, single_host: Host) -> Non
     runbook.check(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_endless_function_and_script_are_stopped(runbook: Runbook, single_host: Host) -> None:
     require_program("redis-cli")
     cli, problem = single_host.cli, "abort the running script"
@@ -79,7 +82,7 @@ def test_endless_function_and_script_are_stopped(runbook: Runbook, single_host: 
     runbook.check(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_lost_bus_state_is_rebuilt(runbook: Runbook, single_host: Host) -> None:
     cli, state = single_host.cli, single_host.cli.path / STATE_FILE_NAME
     state.unlink()
@@ -91,7 +94,7 @@ def test_lost_bus_state_is_rebuilt(runbook: Runbook, single_host: Host) -> None:
     runbook.finish(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_damaged_view_and_deleted_sockets_are_recreated(runbook: Runbook, single_host: Host) -> None:
     cli = single_host.cli
     view = cli.directory.node_directory(cli.config.nodes[0]) / VIEW_FILE_NAME
@@ -106,7 +109,7 @@ def test_damaged_view_and_deleted_sockets_are_recreated(runbook: Runbook, single
     runbook.check(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_outdated_list_of_nodes_is_reconciled(runbook: Runbook, single_host: Host) -> None:
     cli = single_host.cli
     cli.succeed("up", "--cache", "96mb")
@@ -124,7 +127,7 @@ def test_outdated_list_of_nodes_is_reconciled(runbook: Runbook, single_host: Hos
     runbook.check(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_failed_snapshot_and_aof_rewrite_are_repeated(runbook: Runbook, single_host: Host) -> None:
     require_program("redis-cli")
     cli = single_host.cli
@@ -145,7 +148,7 @@ def test_failed_snapshot_and_aof_rewrite_are_repeated(runbook: Runbook, single_h
     runbook.finish(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_failed_backup_is_retried(runbook: Runbook, single_host: Host) -> None:
     cli, folder = single_host.cli, single_host.folder / "backups"
     (cli.path / SCHEDULE_FILE_NAME).write_text("damaged")

@@ -8,10 +8,12 @@ import pytest
 import redis
 from hosts.checklist import APPLICATION_RULES, PASSWORD
 from hosts.machines import PORT, Host
-from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
+from hosts.runbook import CACHE_PORT, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook, value_of
 from support.advice import advised_commands, follow_advice, wait_until_resolved
 from support.programs import require_program
 from support.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 
 def _execute(host: Host, port: int, command: str) -> None:
@@ -19,7 +21,7 @@ def _execute(host: Host, port: int, command: str) -> None:
         client.execute_command(*command.split())
 
 
-@sampled
+@pytest.mark.extended
 def test_overridden_settings_are_restored(runbook: Runbook, single_host: Host) -> None:
     cli = single_host.cli
     for name, value, other in (
@@ -36,7 +38,7 @@ def test_overridden_settings_are_restored(runbook: Runbook, single_host: Host) -
     runbook.finish(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_lagging_host_and_node_are_reported_on_another_host(runbook: Runbook) -> None:
     first, second = runbook.create(2, "--nodes 1 --replicas 0 --cache 32mb --cluster-node-timeout 600000")
     [plan] = second.cli.config.sharded_nodes
@@ -61,7 +63,7 @@ def test_lagging_host_and_node_are_reported_on_another_host(runbook: Runbook) ->
     assert {*versions, *(each["version"] for each in status["host_settings"])} == {status["settings_version"]}
 
 
-@sampled
+@pytest.mark.extended
 def test_full_redis_port_accepts_writes_again(runbook: Runbook, single_host: Host) -> None:
     require_program("redis-cli")
     cli = single_host.cli
@@ -83,7 +85,7 @@ def test_full_redis_port_accepts_writes_again(runbook: Runbook, single_host: Hos
     runbook.finish(single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_users_that_differ_between_nodes_are_aligned(runbook: Runbook, single_host: Host) -> None:
     cli, problem = single_host.cli, "differ from those on most nodes"
     _execute(single_host, PORT, "ACL SETUSER stray on >secret")
@@ -101,7 +103,7 @@ def test_users_that_differ_between_nodes_are_aligned(runbook: Runbook, single_ho
     runbook.finish(single_host)
 
 
-@sampled
+@pytest.mark.extended
 @pytest.mark.without("password", "user", reason="an ACL file defines the users")
 def test_users_are_reloaded_from_the_acl_file(runbook: Runbook) -> None:
     host = runbook.hosts[0]
@@ -116,7 +118,7 @@ def test_users_are_reloaded_from_the_acl_file(runbook: Runbook) -> None:
     host.cli.succeed("doctor")
 
 
-@sampled
+@pytest.mark.extended
 @pytest.mark.without("tls", "password", "user", reason="the advice is for an unprotected cluster")
 def test_open_access_is_closed(runbook: Runbook) -> None:
     host = runbook.hosts[0]
@@ -134,7 +136,7 @@ def test_open_access_is_closed(runbook: Runbook) -> None:
     runbook.finish(host)
 
 
-@sampled
+@pytest.mark.extended
 def test_refused_job_queue_gets_a_redis_port(runbook: Runbook) -> None:
     host, command = runbook.hosts[0], "SADD _kombu.binding.celery queue"
     host.up("--nodes", "1", "--replicas", "0", "--cache-port", str(CACHE_PORT))
@@ -146,7 +148,7 @@ def test_refused_job_queue_gets_a_redis_port(runbook: Runbook) -> None:
     runbook.finish(host)
 
 
-@sampled
+@pytest.mark.extended
 def test_hosts_agree_on_the_number_of_databases_again(runbook: Runbook) -> None:
     first, second = hosts = runbook.create(2, "--nodes 1 --replicas 0 --cache 32mb")
     second.cli.succeed("down")

@@ -13,7 +13,6 @@ import redis
 from hosts.checklist import PASSWORD
 from hosts.machines import PORT, Host, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.command_line import COMMAND_TIMEOUT_S, pycluster
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -117,7 +116,7 @@ def test_partitioned_host_is_not_backed_up_in_acknowledged_mode(
     assert dumps_with(folder / "majority", "after-the-cut") == DUMPS
 
 
-@rotating
+@pytest.mark.extended
 def test_no_tool_reads_from_a_partitioned_host_in_eventual_mode(
     lan: Lan, hosts: tuple[Host, ...], outside: Host, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -5,7 +5,6 @@ from contextlib import ExitStack
 import pytest
 from hosts.machines import PORT, Host, blocked_replication, wait_for_replicas, wait_for_voters
 from support.advice import advised_commands, wait_for_report
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -13,7 +12,7 @@ from pycluster.chaos.namespaces import Lan
 PLAIN_PORT = 6379
 
 
-@rotating
+@pytest.mark.extended
 def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:

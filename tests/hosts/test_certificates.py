@@ -12,7 +12,6 @@ from hosts.clients import Writer
 from hosts.machines import PORT, Host, connect, wait_for_replicas, wait_for_voters
 from support.certificates import Authority
 from support.retries import NO_RETRY
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos import namespaces
@@ -57,7 +56,7 @@ def captured_traffic(lan: Lan, machine: Machine, monkeypatch: pytest.MonkeyPatch
             yield wire
 
 
-@rotating
+@pytest.mark.extended
 def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -94,7 +93,7 @@ def test_tls_cluster_sends_no_plaintext_and_survives_a_lost_host(
             )
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.without("tls", reason="the test enables TLS")
 def test_running_cluster_enables_tls_one_host_at_a_time(
     lan: Lan, hosts: tuple[Host, ...], tmp_path: Path

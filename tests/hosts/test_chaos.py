@@ -13,7 +13,6 @@ from pathlib import Path
 import psutil
 import pytest
 from support.command_line import pycluster
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -54,7 +53,7 @@ def test_partition_with_clients_on_both_sides_loses_no_acknowledged_write(lan: L
     assert not _has_leftovers(temp_dir)
 
 
-@rotating
+@pytest.mark.extended
 def test_plain_and_memcached_ports_never_expose_unacknowledged_writes(lan: Lan, temp_dir: Path) -> None:
     output, errors = _start(temp_dir, "--scenario", "dirty_read_at_plain_port").communicate()
     assert errors == "", output
@@ -62,6 +61,7 @@ def test_plain_and_memcached_ports_never_expose_unacknowledged_writes(lan: Lan, 
     assert all(f" at {kind} ports" in output for kind in ("cluster", "plain", "memcached"))
 
 
+@pytest.mark.extended
 def test_interrupted_run_leaves_no_files_or_processes(lan: Lan, temp_dir: Path) -> None:
     with _start(temp_dir) as run:
         assert run.stdout is not None

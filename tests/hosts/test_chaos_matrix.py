@@ -1,14 +1,12 @@
-"""A seeded sample of `pycluster chaos --matrix`, on several hosts if this machine permits them."""
+"""Selected cells of `pycluster chaos --matrix`, on several hosts if this machine permits them."""
 
-import random
 import re
 import subprocess
 
 import attrs
 import pytest
 from support.command_line import pycluster
-from support.sampling import SEED
-from support.tiers import RUN_ALL
+from support.tiers import SEED
 
 from pycluster.chaos.matrix.cells import Cell, Result, Status
 from pycluster.chaos.matrix.database import postgres_problem
@@ -22,7 +20,9 @@ from pycluster.chaos.matrix.workloads.postgres import FollowedRows
 needs_postgres = pytest.mark.skipif(bool(postgres_problem()), reason=postgres_problem())
 
 CLIENT_LIMIT_EVENTS = ("maxclients", "descriptors")
-SHORT_EVENTS = "crash-primary,crash-replica,crash-bus,crash-proxy,crash-supervisor,crash-fork-server"
+SHORT_EVENTS = [
+    f"crash-{each}" for each in ("primary", "replica", "bus", "proxy", "supervisor", "fork-server")
+]
 """Events that also run on a single host, and that allow errors, so that a busy machine cannot fail them."""
 
 
@@ -46,15 +46,15 @@ def _run_cell(cell: str) -> Result:
 
 
 @pytest.mark.timeout(600)
-def test_seeded_sample_of_events_violates_no_invariant() -> None:
-    seed = random.Random(SEED).randrange(1_000_000)
-    ports = ",".join(random.Random(seed).sample(list(Port), len(Port) if RUN_ALL else 3))
-    selection = Selection.parse("", ports, SHORT_EVENTS).sample(3 if RUN_ALL else 1, seed)
+@pytest.mark.gate_cases("crash-primary-cache")
+@pytest.mark.parametrize(
+    ("event", "ports"), [("crash-primary", "cache"), *((event, "*") for event in SHORT_EVENTS)]
+)
+def test_crash_violates_no_invariant(event: str, ports: str) -> None:
     capabilities = probe_capabilities(single_host=False)
-    cells = [cell for event in selection.events for cell in selection.cells(event)]
+    cells = Selection.parse("", ports, event).cells(event)
     applicable = [cell for cell in cells if exclusion(cell, capabilities) is None]
-    events = ",".join(selection.events)
-    assert _run_matrix("--events", events, "--ports", ports, "--seed", str(seed)) == len(applicable) > 0
+    assert _run_matrix("--events", event, "--ports", ports, "--seed", str(SEED)) == len(applicable) > 0
 
 
 @pytest.mark.extended
@@ -75,7 +75,7 @@ def test_full_ports_violate_no_invariant() -> None:
     assert _run_matrix("--events", ",".join(CLIENT_LIMIT_EVENTS)) > 100
 
 
-@pytest.mark.extended("test_seeded_sample_of_events_violates_no_invariant")
+@pytest.mark.extended("test_crash_violates_no_invariant")
 def test_single_host_survives_a_crash_and_a_full_cache() -> None:
     assert _run_matrix("--single-host", "--events", "crash-primary+supervisor,full-cache") > 100
 

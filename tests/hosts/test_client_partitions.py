@@ -8,6 +8,7 @@ from functools import partial
 from threading import Event
 from typing import Any
 
+import pytest
 from client_servers import shells
 from hosts.machines import PORT, Host
 from support.waiting import WAIT_TIMEOUT_S, wait_until
@@ -20,6 +21,7 @@ BLACKOUT_S = 5.0
 """Longer than a connection survives with the default `connect_timeout_s`."""
 
 
+@pytest.mark.extended
 def test_pops_writes_and_subscriptions_resume_after_a_partition(hosts: tuple[Host, ...], lan: Lan) -> None:
     host, machine = hosts[0], lan.machines[-1]
     host.up("--nodes", "1", "--replicas", "0")

@@ -8,7 +8,6 @@ import pytest
 import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from hosts.test_description import NODE, up
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.directory.adoption import running_supervisor
@@ -32,7 +31,7 @@ def stop(host: Host, *remaining: Host) -> None:
     wait_until(lambda: all(each.cluster_map.fenced_hosts for each in remaining), "the fencing")
 
 
-@rotating
+@pytest.mark.extended
 def test_closed_port_and_new_databases_reach_all_hosts(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up(*NODE, "--redis-port", "6379", "--cache", "100mb")

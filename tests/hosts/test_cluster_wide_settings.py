@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -17,7 +16,7 @@ def _maxmemory(host: Host) -> int:
     return int(host.node().config_get("maxmemory")["maxmemory"])
 
 
-@rotating
+@pytest.mark.extended
 def test_cluster_wide_settings_reach_joining_and_returning_hosts(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "1", "--replicas", "0", "--maxmemory", "90mb")

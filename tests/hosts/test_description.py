@@ -6,7 +6,6 @@ from contextlib import closing
 
 import pytest
 from hosts.machines import Host, wait_for_placement, wait_for_replicas, wait_for_voters
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import bind_errno
@@ -31,7 +30,7 @@ def schedule_of(host: Host) -> tuple[int, int]:
     return schedule.every_s, schedule.keep
 
 
-@rotating
+@pytest.mark.extended
 def test_changes_reach_a_stopped_host_and_survive_outdated_start_commands(hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     script = ("--cache-port", "6380,timeout=7", "--proxy-port", "6381")
@@ -143,7 +142,7 @@ def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tu
     wait_until(lambda: timeouts(first)[6380] == timeouts(second)[6380] == 9_000, "the late commit")
 
 
-@rotating
+@pytest.mark.extended
 def test_automatic_placement_gives_a_new_port_its_replica_on_another_host(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     first.up("--nodes", "2", "--replicas", "1", "--placement", "auto")

@@ -29,6 +29,7 @@ def pair(hosts: tuple[Host, ...]) -> tuple[Host, Host]:
     return first, second
 
 
+@pytest.mark.extended
 def test_workers_of_a_silent_host_consume_no_job_until_it_responds(lan: Lan, pair: tuple[Host, Host]) -> None:
     first, second = pair
     ports = (REDIS_PORT, PLAIN_PORT)

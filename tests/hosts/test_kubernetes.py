@@ -13,7 +13,6 @@ from hosts.machines import connect
 from hosts.pods import Container, make_pods, secret_values, start, stop
 from support.certificates import Authority
 from support.chart import Objects, job, render
-from support.sampling import rotating
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
@@ -42,7 +41,7 @@ def client(pod: Container, password: str, port: int = PORT, **options: Any) -> A
     return pod.machine.run(lambda: connect(pod.machine.address, port, password=password, **options))
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.timeout(600)
 def test_clients_are_served_while_a_pod_restarts(machines: Sequence[Machine], volumes_dir: Path) -> None:
     """This covers the chart's defaults, which have no TLS. The runbooks use the production checklist."""

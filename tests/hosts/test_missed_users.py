@@ -5,7 +5,6 @@ import socket
 import pytest
 from hosts.machines import PORT, Host, wait_for_replicas
 from support.advice import wait_for_report, wait_until_resolved
-from support.sampling import rotating
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -38,7 +37,7 @@ class Session:
         return self.execute(f"GET {key}")
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.without("user", reason="the test replaces the list of users")
 def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     lan: Lan, hosts: tuple[Host, ...]
@@ -110,7 +109,7 @@ def test_start_commits_a_changed_password_unless_it_conflicts_with_a_missed_chan
     assert not any(Session(host, "three").is_authenticated for host in (first, second))
 
 
-@rotating
+@pytest.mark.extended
 def test_partitioned_host_closes_sessions_of_changed_users_when_it_reconnects(
     lan: Lan, hosts: tuple[Host, ...]
 ) -> None:

@@ -13,7 +13,6 @@ import redis
 from hosts.checklist import APPLICATION_LOGIN
 from hosts.machines import PORT, Host, wait_for_replicas
 from support.retries import NO_RETRY
-from support.sampling import rotating
 from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
@@ -57,7 +56,7 @@ def has_received_a_message(publisher: Any, subscriber: Any) -> bool:
     return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
 
 
-@rotating
+@pytest.mark.extended
 def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_resync(
     lan: Lan, pair: tuple[Host, Host]
 ) -> None:
@@ -85,6 +84,7 @@ def test_stalled_links_are_replaced_and_replication_continues_with_a_partial_res
     assert client(second, PLAIN_PORT).get("late") is None
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("pair", ["60000"], ids=["no watchdog"], indirect=True)
 @pytest.mark.without(
     "tls", "password", "user", reason="peeks at TCP buffers, and sends before any reply is possible"

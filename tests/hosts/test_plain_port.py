@@ -12,7 +12,6 @@ from hosts.checklist import APPLICATION_LOGIN
 from hosts.clients import Writer
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from redis.sentinel import Sentinel
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -70,7 +69,7 @@ def primary_host(cluster_hosts: tuple[Host, ...], observer: Host) -> Host:
     return next(host for host in cluster_hosts if host.host_id == host_id)
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.usefixtures("outside")
 def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
     lan: Lan, cluster_hosts: tuple[Host, ...]
@@ -130,7 +129,7 @@ def test_every_host_answers_sentinel_queries(cluster_hosts: tuple[Host, ...]) ->
             }
 
 
-@rotating
+@pytest.mark.extended
 def test_converted_port_inherits_no_eviction_policy_on_any_host(hosts: tuple[Host, ...]) -> None:
     def policies() -> list[str]:
         return [eviction_policy(host.cli.config, PLAIN_PORT) for host in hosts]

@@ -12,7 +12,6 @@ import pytest
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
-from support.sampling import rotating
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -82,7 +81,7 @@ def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, .
         assert local.client(PROXY_PORT, is_admin=True).info("proxy")["proxy_subscription_gaps"] == 1
 
 
-@rotating
+@pytest.mark.extended
 def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...]) -> None:
     """The links use TLS, so a restarting proxy cannot pass them on. The local clients use plaintext."""
     first, second, third = hosts
@@ -110,7 +109,7 @@ def test_planned_steps_lose_no_message_between_hosts(hosts: tuple[Host, ...]) ->
         first.cli.succeed("down")
 
 
-@rotating
+@pytest.mark.extended
 def test_subscriber_survives_a_switchover_while_its_bus_is_stalled(hosts: tuple[Host, ...]) -> None:
     remote, local, _ = hosts
     options = ("--cluster-node-timeout", "60000", "--placement", "manual")

@@ -31,6 +31,7 @@ def test_published_messages_reach_subscribers_on_all_hosts(hosts: tuple[Host, ..
         assert received == {f"from {number}" for number in range(3)}
 
 
+@pytest.mark.extended
 def test_message_is_sent_only_once_per_host(
     hosts: tuple[Host, ...],
 ) -> None:

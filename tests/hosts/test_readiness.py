@@ -3,7 +3,6 @@
 import pytest
 from hosts.diagnosis import METRICS_PORT
 from hosts.machines import Host, wait_for_placement, wait_for_voters
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -18,7 +17,7 @@ def readiness(host: Host) -> str:
         return "starting"
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.timeout(300)
 def test_hosts_that_cannot_reach_each_others_primaries_are_unready(lan: Lan, hosts: tuple[Host, ...]) -> None:
     def expect(*replies: str) -> None:

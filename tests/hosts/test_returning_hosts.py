@@ -7,7 +7,6 @@ from functools import partial
 import pytest
 import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import load_persistent_state
@@ -76,7 +75,7 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
         wait_until(partial(_has_all, host, count), "all keys")
 
 
-@rotating
+@pytest.mark.extended
 def test_recover_command_promotes_the_most_up_to_date_surviving_replica(hosts: tuple[Host, ...]) -> None:
     first, second, _ = hosts
     # With the default timeout, a busy machine would replace the paused replica as hung, and it would resync.

@@ -18,13 +18,15 @@ import redis
 from hosts.checklist import APPLICATION_RULES, PASSWORD
 from hosts.machines import PORT, Host, wait_for_placement
 from hosts.pods import Container, make_pods, start, stop
-from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
+from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import wait_for_report
 from support.chart import render
 from support.command_line import CommandLine
 from support.processes import running
 from support.shell_blocks import guide_commands
 from support.waiting import WAIT_TIMEOUT_S
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 PLAIN_PORT, PROXY_PORT, MEMCACHED_PORT, METRICS_PORT, CONSOLE_PORT = 6381, 6382, 11211, 9121, 9122
 USUAL_PORTS = (REDIS_PORT, CACHE_PORT, PORT)
@@ -71,7 +73,7 @@ def expect_password(runbook: Runbook, password: str) -> None:
     runbook.setup.password = password
 
 
-@sampled
+@pytest.mark.extended
 def test_local_cluster_is_secured_and_opened_to_the_network(runbook: Runbook) -> None:
     host = runbook.hosts[0]
     runbook.run(host, f"pycluster up --detach --nodes 2 {PORTS_AND_CACHE}")
@@ -83,7 +85,7 @@ def test_local_cluster_is_secured_and_opened_to_the_network(runbook: Runbook) ->
     runbook.finish(host)
 
 
-@sampled
+@pytest.mark.extended
 def test_password_is_rotated_at_every_kind_of_port(runbook: Runbook) -> None:
     options = f"--plain-port {PLAIN_PORT} --proxy-port {PROXY_PORT} --memcached-port {MEMCACHED_PORT}=cluster"
     first, second, _third = hosts = runbook.create(options=f"{AUTO_PLACEMENT} {options}")
@@ -107,7 +109,7 @@ def test_password_is_rotated_at_every_kind_of_port(runbook: Runbook) -> None:
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_restart_of_the_systemd_unit_applies_a_changed_file(runbook: Runbook) -> None:
     first, second, _third = hosts = runbook.create()
     unit = runbook.run(first, "pycluster systemd up --requirepass-file password")
@@ -136,7 +138,7 @@ def _wait_for_doctor(host: Host, text: str) -> None:
     wait_for_report(host.cli, "doctor", lambda output: text in output)
 
 
-@sampled
+@pytest.mark.extended
 def test_users_are_created_rotated_and_deleted(runbook: Runbook) -> None:
     first, second, third = hosts = runbook.create()
     _name, create, delete = guide_commands("users.md")
@@ -175,7 +177,7 @@ def test_password_is_rotated_in_an_acl_file(runbook: Runbook) -> None:
     assert [accepted(hosts, "ada", each) for each in ("secret", "new")] == [False, True]
 
 
-@sampled
+@pytest.mark.extended
 @pytest.mark.without("tls", "user", reason="the chart's values in the guide define the cluster")
 def test_chart_rotates_passwords_and_removes_a_user(
     runbook: Runbook, tmp_path_factory: pytest.TempPathFactory

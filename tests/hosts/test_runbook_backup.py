@@ -7,13 +7,15 @@ from pathlib import Path
 import pytest
 import redis
 from hosts.machines import BUS_PORT, PORT, Host
-from hosts.runbook import CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
+from hosts.runbook import CACHE_PORT, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook, value_of
 from support.certificates import Authority
 from support.programs import require_program
 from support.shell_blocks import CHECKOUT, guide_commands
 from support.waiting import wait_until
 
 from pycluster.transfer.sentinels import HELLO_CHANNEL
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 SOURCE_PORT, SETUP_PORT, SENTINEL_PORT = 6379, 6390, 26379
 
@@ -31,7 +33,7 @@ def _wait_for_backup(host: Host) -> Path:
     return next(host.folder.glob("backups/*Z"))
 
 
-@sampled
+@pytest.mark.extended
 def test_backup_replaces_changed_keys(runbook: Runbook) -> None:
     first, second = runbook.create(2)
     backup, restore, raise_limit = guide_commands("backup.md")
@@ -47,7 +49,7 @@ def test_backup_replaces_changed_keys(runbook: Runbook) -> None:
     runbook.finish(first, second)
 
 
-@sampled
+@pytest.mark.extended
 def test_streamed_and_remote_backups_restore_deleted_keys(runbook: Runbook) -> None:
     first, second = runbook.create(2)
     backup, restore = guide_commands("backup.md#stream-a-backup")
@@ -94,7 +96,7 @@ def _write_remote_key(source: Host, port: int) -> None:
     wait_until(write, "the source's startup")
 
 
-@sampled
+@pytest.mark.extended
 def test_server_that_requires_a_client_certificate_is_backed_up(runbook: Runbook, single_host: Host) -> None:
     source = runbook.hosts[3]
     authority = Authority.make(source.folder / "authority")
@@ -110,7 +112,7 @@ def test_server_that_requires_a_client_certificate_is_backed_up(runbook: Runbook
     _restore_remote_key(runbook, single_host)
 
 
-@sampled
+@pytest.mark.extended
 def test_server_that_sentinel_manages_is_verified_and_backed_up(runbook: Runbook, single_host: Host) -> None:
     source = runbook.hosts[3]
     _start_redis(runbook, source, f"--port {SOURCE_PORT}")

@@ -5,11 +5,13 @@ import shutil
 import pytest
 import redis
 from hosts.machines import BUS_PORT, blocked_replication, wait_for_voters
-from hosts.runbook import PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
+from hosts.runbook import PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, wait_for_report, wait_until_resolved
 from support.shell_blocks import guide_commands
 
 from pycluster.chaos.namespaces import Lan
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 
 def _join_command(number: int) -> str:
@@ -17,7 +19,7 @@ def _join_command(number: int) -> str:
     return guide_commands("hosts.md")[4].replace("10.0.0.3", f"10.0.0.{number}")
 
 
-@sampled
+@pytest.mark.extended
 def test_cluster_is_created_and_a_host_is_added(runbook: Runbook) -> None:
     first, second, third, fourth = runbook.hosts
     make_password, create, _scp, join_second, join_third, _witness = guide_commands("hosts.md")
@@ -33,7 +35,7 @@ def test_cluster_is_created_and_a_host_is_added(runbook: Runbook) -> None:
     assert sum(bool(shard.slots) for shard in fourth.cluster_map.shards) == 4
 
 
-@sampled
+@pytest.mark.extended
 @pytest.mark.usefixtures("single_host")
 def test_single_host_is_extended_with_a_host_and_a_witness(runbook: Runbook) -> None:
     first, second, witness, _fourth = runbook.hosts
@@ -70,7 +72,7 @@ def test_capacity_is_added_with_manual_placement(runbook: Runbook) -> None:
     runbook.finish(first, second, third)
 
 
-@sampled
+@pytest.mark.extended
 def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
     first, *_others, fourth = hosts = runbook.create(4)
     remove, raise_limit = guide_commands("hosts.md#remove-a-host")
@@ -93,7 +95,7 @@ def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_cluster_recovers_from_a_failed_host_and_from_network_faults(lan: Lan, runbook: Runbook) -> None:
     first, second, third = hosts = runbook.create()
     wait_for_voters(first, 3)
@@ -114,7 +116,7 @@ def test_cluster_recovers_from_a_failed_host_and_from_network_faults(lan: Lan, r
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_host_is_taken_down_for_maintenance(runbook: Runbook) -> None:
     first, second, _third = hosts = runbook.create()
     down, up, rebalance = guide_commands("hosts.md#take-a-host-down-for-maintenance")
@@ -126,7 +128,7 @@ def test_host_is_taken_down_for_maintenance(runbook: Runbook) -> None:
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_address_of_one_host_is_changed(runbook: Runbook) -> None:
     first, second = runbook.create(2, "--nodes 1 --replicas 0 --cache 32mb")
     moved = runbook.hosts[2]

@@ -4,9 +4,8 @@ import re
 
 import pytest
 from hosts.machines import Host, running_witness, wait_for_replicas, wait_for_voters
-from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
+from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
-from support.sampling import rotating
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
@@ -14,6 +13,8 @@ from pycluster.cluster.map.lost_hosts import lost_shards
 from pycluster.cluster.slots import key_slot, to_bitset
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.connections import control
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 PLAIN_PORT = 6381
 LIBRARY = "#!lua name=library\nredis.register_function('answer', function() return 42 end)"
@@ -48,7 +49,7 @@ def restore_and_finish(runbook: Runbook, restore: str, lost_slots: int, *hosts: 
     runbook.finish(*hosts)
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.parametrize("is_rerun", [True, pytest.param(False, marks=pytest.mark.extended)])
 def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_rerun: bool) -> None:
     first, second, *_ = runbook.hosts
@@ -96,7 +97,7 @@ def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) 
     assert second.get("key") == "value"
 
 
-@sampled
+@pytest.mark.extended
 def test_slots_of_an_empty_replica_that_a_quorum_promoted_are_restored(runbook: Runbook) -> None:
     first, second, witness, _fourth = runbook.hosts
     first.up("--nodes", "1", "--replicas", "0", "--maxmemory-policy", "allkeys-lru")
@@ -121,7 +122,7 @@ def test_slots_of_an_empty_replica_that_a_quorum_promoted_are_restored(runbook: 
         assert (second.get("key"), second.get("newer")) == ("value", "value")
 
 
-@sampled
+@pytest.mark.extended
 def test_lost_shards_are_restored_without_a_quorum(runbook: Runbook) -> None:
     survivor, *lost = sorted(runbook.create(), key=lambda host: len(host.cli.config.nodes))
     wait_for_voters(survivor, 3)
@@ -142,7 +143,7 @@ def test_lost_shards_are_restored_without_a_quorum(runbook: Runbook) -> None:
     restore_and_finish(runbook, restore, lost_slots, survivor, replacement)
 
 
-@sampled
+@pytest.mark.extended
 def test_lost_shards_are_restored_with_a_quorum(runbook: Runbook) -> None:
     first, second, third = runbook.create(options="--nodes 1 --placement auto --replicas 0")
     wait_for_voters(second, 3)

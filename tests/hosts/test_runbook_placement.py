@@ -1,9 +1,12 @@
 """The procedures of `docs/guides/placement.md` and `docs/guides/zones.md`."""
 
+import pytest
 from hosts.machines import BUS_PORT, Host, wait_for_placement
-from hosts.runbook import PORTS_AND_CACHE, Runbook, sampled
+from hosts.runbook import PORTS_AND_CACHE, RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, follow_advice, wait_for_report
 from support.shell_blocks import guide_commands
+
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
 
 def _hosts_per_shard(host: Host) -> list[int]:
@@ -20,7 +23,7 @@ def _wait_for_status(host: Host, text: str) -> None:
     wait_for_report(host.cli, "status", lambda output: text in output)
 
 
-@sampled
+@pytest.mark.extended
 def test_running_cluster_is_converted_to_automatic_placement_and_back(runbook: Runbook) -> None:
     _first, second, third = hosts = runbook.create(3, "--nodes 2 --replicas 0")
     convert, preview, _status = guide_commands("placement.md")
@@ -34,7 +37,7 @@ def test_running_cluster_is_converted_to_automatic_placement_and_back(runbook: R
     assert [count >= 2 for count in _hosts_per_shard(third)] == [True] * 4
 
 
-@sampled
+@pytest.mark.extended
 def test_replicas_are_added_to_a_full_cache(runbook: Runbook) -> None:
     first, second, _third = hosts = runbook.create()
     runbook.run(second, guide_commands("placement.md")[0].replace("--replicas 1", "--replicas 2"))
@@ -50,7 +53,7 @@ def test_replicas_are_added_to_a_full_cache(runbook: Runbook) -> None:
     assert _hosts_per_shard(first) == [3, 3, 3]
 
 
-@sampled
+@pytest.mark.extended
 def test_cluster_in_three_zones_survives_the_loss_of_one(runbook: Runbook) -> None:
     first, second, third = hosts = runbook.hosts[:3]
     create, join_second, join_third, _label = guide_commands("zones.md")
@@ -70,7 +73,7 @@ def test_cluster_in_three_zones_survives_the_loss_of_one(runbook: Runbook) -> No
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_running_hosts_are_labelled_and_get_a_witness_in_a_third_zone(runbook: Runbook) -> None:
     first, second = runbook.create(2)
     witness = runbook.hosts[2]

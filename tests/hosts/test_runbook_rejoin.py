@@ -16,19 +16,21 @@ from hosts.machines import (
     wait_for_replicas,
     wait_for_voters,
 )
-from hosts.runbook import AUTO_PLACEMENT, PORTS_AND_CACHE, REDIS_PORT, Runbook, sampled
+from hosts.runbook import AUTO_PLACEMENT, PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook
 from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan, run_ip_commands
 
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
+
 METRICS_PORT = 9121
 FOUNDED, REPLACED = "has founded a second cluster", "a second cluster is running at that address; "
 MOVED = "do not respond at their known addresses"
 
 
-@sampled
+@pytest.mark.extended
 def test_all_hosts_restart_with_new_or_swapped_addresses(runbook: Runbook) -> None:
     runbook.create()
     runbook.power_cut()
@@ -84,7 +86,7 @@ def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(
                 machine.kill_all()
 
 
-@sampled
+@pytest.mark.extended
 def test_first_host_with_an_empty_disk_refuses_writes_and_rejoins(runbook: Runbook) -> None:
     first, second, _third = hosts = runbook.create()
     runbook.run(second, f"pycluster up --metrics-port {METRICS_PORT}")
@@ -133,7 +135,7 @@ def test_new_cluster_with_tls_is_confirmed_at_a_reused_address(hosts: tuple[Host
     wait_for_report(second.cli, "status", lambda text: " is ok" in text)
 
 
-@sampled
+@pytest.mark.extended
 @pytest.mark.parametrize("remedy", ["join", pytest.param("raise", marks=pytest.mark.extended)])
 def test_port_replica_that_a_full_host_refuses_is_started_after_the_advice(
     runbook: Runbook, remedy: str

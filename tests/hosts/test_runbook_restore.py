@@ -2,14 +2,17 @@
 
 import shutil
 
+import pytest
 import redis
 from hosts.machines import PORT, wait_for_placement
-from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, REDIS_PORT, Runbook, sampled, value_of
+from hosts.runbook import AUTO_PLACEMENT, CACHE_PORT, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook, value_of
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 
-@sampled
+
+@pytest.mark.extended
 def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
     first, _second = hosts = runbook.create(2)
     add_missing, roll_back = guide_commands("restore.md")
@@ -34,7 +37,7 @@ def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
     runbook.finish(*hosts)
 
 
-@sampled
+@pytest.mark.extended
 def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Runbook) -> None:
     old_hosts, (first, second) = runbook.create(2), runbook.hosts[2:]
     runbook.run(old_hosts[0], "pycluster config set hz 20")

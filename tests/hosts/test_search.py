@@ -7,14 +7,13 @@ import redis
 from hosts.checklist import PASSWORD
 from hosts.machines import PORT, Host, connect, running_witness, wait_for_replicas, wait_for_voters
 from support.retries import NO_RETRY
-from support.sampling import rotating
 
 from pycluster.chaos.namespaces import Lan
 
 KEYS = [f"doc:{number}" for number in range(20)]
 
 
-@rotating
+@pytest.mark.extended
 def test_search_uses_tls_between_hosts_and_survives_a_lost_host(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
     first.up("--nodes", "2", "--replicas", "0")

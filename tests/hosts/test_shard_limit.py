@@ -19,7 +19,6 @@ from hosts.machines import (
     wait_for_voters,
 )
 from support.advice import advised_commands, wait_for_report
-from support.sampling import rotating
 from support.waiting import wait_until
 
 MIB = 1 << 20
@@ -55,7 +54,7 @@ def peak_memory(node: Any) -> Iterator[list[int]]:
         future.result()
 
 
-@rotating
+@pytest.mark.extended
 def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]) -> None:
     large, small, _third = hosts
     large.up("--nodes", "1", "--replicas", "0", "--cache", "48mb", *NO_SNAPSHOTS)
@@ -90,7 +89,7 @@ def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]
     wait_until(lambda: limit_mib(large) == 64, "the capacity to return")
 
 
-@rotating
+@pytest.mark.extended
 def test_join_of_a_smaller_host_announces_evictions_and_a_stopped_queue(hosts: tuple[Host, ...]) -> None:
     large, small, _third = hosts
     large.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache", "96mb", *NO_SNAPSHOTS)

@@ -10,7 +10,6 @@ import pytest
 import redis
 from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -82,7 +81,7 @@ def test_removed_host_serves_no_stale_data_to_connected_clients(lan: Lan, hosts:
     assert second.connect(6379, is_admin=True).role()[0] == "master"
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.without("tls", reason="the memory limit excludes TLS; test_search.py has a witness with TLS")
 def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts

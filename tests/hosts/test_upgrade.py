@@ -9,7 +9,6 @@ import pytest
 from hosts.clients import Counter
 from hosts.machines import PORT, Host, running_witness, wait_for_replicas, wait_for_voters
 from support.next_version import NEXT_VERSION, make_next_version
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.release import VERSION
@@ -34,7 +33,7 @@ class Installation:
         new.replace(self._symlink)
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.timeout(2 * ROLLING_TIMEOUT_S)
 def test_rolling_restart_upgrades_and_rolls_back_all_hosts_without_client_errors(
     hosts: tuple[Host, ...], tmp_path: Path

@@ -219,6 +219,7 @@ def test_values_from_the_valkey_chart_are_accepted(tmp_path: Path) -> None:
     assert claim["spec"]["storageClassName"] == "fast"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("values", "expected"),
     [
@@ -252,6 +253,7 @@ def test_topology_spread_ignores_tainted_machines(everything: Objects) -> None:
     assert [each["nodeTaintsPolicy"] for each in pod["topologySpreadConstraints"]] == ["Honor", "Honor"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("values", "password"),
     [
@@ -280,6 +282,7 @@ def test_pod_monitor_and_backups_use_secret_keys_that_exist(values: str, passwor
     assert objects["Secret", username["name"]]["stringData"][username["key"]] == "default"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("release", ["a" * 53, "a" * 48 + "--b", "shop.eu", "true"])
 def test_names_and_labels_are_valid_for_any_release_name(release: str) -> None:
     objects = render("--set", f"{EVERYTHING},nameOverride={'n' * 70}", release=release)
@@ -319,6 +322,7 @@ FEATURES = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("depth", "features"), [(1, {}), (2, {}), (1, FEATURES)])
 def test_empty_values_keep_their_defaults(tmp_path: Path, depth: int, features: dict[str, Any]) -> None:
     def rendered(values: dict[str, Any]) -> str:

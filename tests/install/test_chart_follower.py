@@ -35,7 +35,6 @@ def test_schemas_need_no_tables() -> None:
     assert container["args"][1:] == ["--schema=public", "--schema=eu"]
 
 
-@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize(
     ("values", "url"),
     [

@@ -14,6 +14,8 @@ from support.chart import environment, job, render
 from support.kubernetes_api import existing
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 VALUES = ("--set", "cluster.enabled=true,cluster.placement=auto,backup.enabled=true")
 RESTORE = (*VALUES, "--set", "backup.restore=monday")
 FAKE_PYCLUSTER = """#!/bin/sh

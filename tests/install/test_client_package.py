@@ -13,7 +13,8 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from support.sampling import rotating
+
+pytestmark = pytest.mark.extended
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CLIENT = CHECKOUT / "deploy" / "client"
@@ -160,7 +161,6 @@ def test_pip_selects_the_native_wheel_and_falls_back_to_the_pure_wheel(
     assert (tmp_path / "windows" / pure.name).exists()
 
 
-@rotating
 def test_client_works_with_the_lowest_declared_dependency_versions(
     wheel: zipfile.ZipFile, pycluster_server_url: str, tmp_path: Path
 ) -> None:

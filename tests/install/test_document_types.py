@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 from support.type_checkers import CHECKERS, CHECKOUT, check_types
 
+pytestmark = pytest.mark.extended
+
 DOCUMENTS = [CHECKOUT / "README.md", *sorted((CHECKOUT / "docs").rglob("*.md"))]
 # Text that is prepended to the examples of a page before they are checked.
 PRELUDES = {

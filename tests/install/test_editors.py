@@ -6,7 +6,6 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from support.sampling import rotating
 from support.type_checkers import CHECKERS, CHECKOUT
 
 SCRIPT = """\
@@ -42,7 +41,7 @@ def test_pyright_resolves_imports_in_the_checkout() -> None:
     _run_python("-m", "pyright", "client/cluster.py", "node/server.py", "tests/conftest.py", cwd=CHECKOUT)
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.parametrize("checker", CHECKERS)
 def test_script_outside_the_checkout_gets_types(checker: str, tmp_path: Path) -> None:
     (tmp_path / "script.py").write_text(SCRIPT)

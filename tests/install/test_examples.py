@@ -12,7 +12,6 @@ from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 import pytest
 from support.command_line import CommandLine
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
@@ -42,7 +41,7 @@ class Browser:
             return False
 
 
-@rotating
+@pytest.mark.extended
 def test_shop_keeps_its_session_and_runs_its_job_after_all_primaries_are_killed(tmp_path: Path) -> None:
     port, cli = find_free_port_range(20), CommandLine(tmp_path / "cluster")
     environment = {**os.environ, "SHOP_PORT": str(port), "SHOP_DATA": str(tmp_path)}

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 from support.programs import require_program
-from support.sampling import rotating
 from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
+
+pytestmark = pytest.mark.extended
 
 START_CLUSTER = "pycluster up --detach"
 """Setup for the pages that assume a running cluster."""
@@ -38,7 +39,6 @@ def test_guide_commands_succeed(tmp_path: Path, page: str, setup: list[str], exp
     assert ("--nodes auto chose" in output) == any("--nodes auto" in line for line in lines)
 
 
-@rotating
 def test_first_secure_setup_accepts_a_client(tmp_path: Path) -> None:
     require_program("redis-cli")
     use_this_environment = f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH"

@@ -10,14 +10,13 @@ from pathlib import Path
 
 import pytest
 import redis
-from support.sampling import rotating
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 # A command takes minutes if cargo has anything left to compile.
 COMMAND_TIMEOUT_S = 600
-pytestmark = pytest.mark.timeout(2 * COMMAND_TIMEOUT_S)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(2 * COMMAND_TIMEOUT_S)]
 # Cargo does not recompile sources that are older than the build output. A source distribution keeps its
 # mtimes, and this hook backdates the files of a clone, so that nothing is compiled twice.
 AGE_CLONED_FILES = "#!/bin/sh\nfind . -path ./.git -prune -o -type f -exec touch -d 2000-01-01 {} +\n"
@@ -148,7 +147,6 @@ def test_wheel_carries_the_licence_notices(wheel: Path) -> None:
     assert archive.read(name) == (CHECKOUT / "THIRD-PARTY-NOTICES.txt").read_bytes()
 
 
-@rotating
 def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Path) -> None:
     assert "-cp311-abi3-linux_" in wheel.name
     python, version = _latest_python()
@@ -168,7 +166,6 @@ def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Pa
         _run(python, installed / "bin" / script, "--version", cwd=tmp_path, PYTHONPATH=str(installed))
 
 
-@pytest.mark.extended("test_a_wheel_runs_a_cluster_with_the_latest_python")
 def test_install_from_a_git_url_provides_the_cli(repository: str, tmp_path: Path) -> None:
     hooks = tmp_path / "template" / "hooks"
     hooks.mkdir(parents=True)

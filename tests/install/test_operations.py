@@ -9,6 +9,8 @@ import pytest
 from support.programs import require_program
 from support.shell_blocks import CHECKOUT, run_shell_lines, shell_lines
 
+pytestmark = pytest.mark.extended
+
 QUICK_START = CHECKOUT / "docs/getting-started/quickstart.md"
 PAGES = (
     "guides/operations.md",
@@ -59,7 +61,6 @@ def test_quick_start_runs_without_redis_cli(tmp_path: Path) -> None:
         assert expected in printed
 
 
-@pytest.mark.extended("test_administrative_commands_succeed_and_keep_the_data")
 @pytest.mark.timeout(900)
 def test_guide_shell_examples_run_in_order(tmp_path: Path) -> None:
     require_program("redis-cli")

@@ -71,7 +71,7 @@ def stop_cleanly(server: Server) -> None:
 NO_RDB_PREAMBLE = {"aof_use_rdb_preamble": "no", "aof_timestamp_enabled": "yes"}
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.gate_cases("valkey-False-options0", "valkey-True-options1", "redis-True-options2")
 @pytest.mark.parametrize(("rewritten", "options"), [(False, {}), (True, {}), (True, NO_RDB_PREAMBLE)])
 def test_aof_is_interchangeable_with_the_reference_servers(
     start_real: Callable[..., Server], folder: Path, rewritten: bool, options: dict[str, str]

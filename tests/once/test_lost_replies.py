@@ -83,7 +83,14 @@ async def blocking_pop(client):
 OPERATIONS = [increment, pipeline, transaction, watched_transaction, script, blocking_pop]
 
 
-@pytest.mark.sample(cases=6)
+@pytest.mark.gate_cases(
+    "blocking-increment-reply",
+    "blocking-pipeline-reply",
+    "blocking-blocking_pop-reply",
+    "trio-transaction-request",
+    "trio-watched_transaction-reply",
+    "asyncio-increment-reply",
+)
 @pytest.mark.parametrize("direction", ["request", "reply"])
 @pytest.mark.parametrize(
     ("shell", "operation"), [*itertools.product(SHELLS[:2], OPERATIONS), ("asyncio", increment)]
@@ -103,7 +110,7 @@ def test_connection_cut_at_every_byte(proxy, admin, shell, operation, direction)
     run(shell, scenario, proxy.address, unix_sockets=False)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("blocking")
 @pytest.mark.parametrize("shell", SHELLS[:2])
 def test_silent_connection_is_replaced_within_the_timeout(proxy, admin, shell):
     async def scenario(client):
@@ -115,7 +122,7 @@ def test_silent_connection_is_replaced_within_the_timeout(proxy, admin, shell):
     assert admin.get("n") == b"1"
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("blocking-request")
 @pytest.mark.parametrize(("shell", "direction"), [("blocking", "request"), ("trio", "reply")])
 def test_watched_transaction_is_resolved_if_its_connection_goes_silent(proxy, admin, shell, direction):
     attempts = itertools.count()
@@ -199,7 +206,7 @@ def test_lost_reply_is_an_error_without_a_token_or_a_record(proxy, admin):
     assert admin.mget("n", "large") == [b"1", None]
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("native-blocking", "pure-trio")
 @pytest.mark.parametrize("shell", SHELLS[:2])
 @both_implementations
 def test_expired_session_is_replaced_without_reordering_a_pipeline(running_server, admin, shell):
@@ -364,6 +371,7 @@ def proxied_shard():
         yield cluster
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shell", SHELLS[:2])
 @pytest.mark.parametrize("operation", [single_set, multi_key_set, pipelined_set])
 def test_set_is_not_retried_at_a_proxy_port_in_acknowledged_mode(proxied_shard, shell, operation):

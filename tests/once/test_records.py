@@ -28,6 +28,7 @@ def is_ready(client) -> bool:
         return False
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "persist"),
     [
@@ -87,6 +88,7 @@ def test_records_follow_failovers_and_slot_moves():
         replies(4)
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="redis-server is not installed")
 def test_redis_replica_and_import_apply_the_effects(tmp_path):
     with (

@@ -2,9 +2,11 @@
 
 import asyncio
 
+import pytest
 from bullmq import Queue, Worker
 
 
+@pytest.mark.extended
 def test_bullmq_runs_immediate_delayed_retried_and_prioritized_jobs(url):
     async def work():
         results, done, attempts = {}, asyncio.Event(), []

@@ -12,6 +12,8 @@ from proxy.load import running_workloads
 from proxy.test_libraries import NAMES, DjangoRedisCache, flask_cache, rate_limits
 from support.processes import running
 
+pytestmark = pytest.mark.extended
+
 PROGRAMS = Path(__file__).parent / "cache_backends"
 QUICKER_TEST = "test_python_backends"
 
@@ -104,7 +106,6 @@ def test_python_backends(cache_port):
     run_through_faults(cache_port, workloads)
 
 
-@pytest.mark.extended(QUICKER_TEST)
 def test_rails(cache_port):
     skip_unless_succeeds(
         "ruby", "-rredis", "-ractive_support", "-e1", packages="ruby-activesupport ruby-redis"
@@ -112,7 +113,6 @@ def test_rails(cache_port):
     run_through_faults(cache_port, {"Rails": program("ruby", "rails.rb", cache_port.bare_url)})
 
 
-@pytest.mark.extended(QUICKER_TEST)
 def test_laravel(cache_port):
     probe = "new Redis(); require 'Illuminate/Cache/autoload.php'; require 'Illuminate/Redis/autoload.php';"
     skip_unless_succeeds(
@@ -124,7 +124,6 @@ def test_laravel(cache_port):
     run_through_faults(cache_port, {"Laravel": program("php", "laravel.php", cache_port.bare_url)})
 
 
-@pytest.mark.extended(QUICKER_TEST)
 def test_spring(cache_port, tmp_path):
     skip_unless_succeeds("mvn", "--version", packages="default-jdk-headless maven")
     classpath = tmp_path / "classpath"

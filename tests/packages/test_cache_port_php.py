@@ -9,6 +9,8 @@ import pytest
 from packages.cache_port import REFUSED_COMMANDS
 from proxy.clusters import connect
 
+pytestmark = pytest.mark.extended
+
 PROGRAM = Path(__file__).parent / "cache_backends/refusals.php"
 PACKAGES = "php-cli php-redis php-illuminate-queue php-illuminate-redis php-symfony-cache"
 REFUSAL = re.compile("^threw (REFUSED|CROSSSLOT) ", re.MULTILINE)

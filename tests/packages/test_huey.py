@@ -7,6 +7,7 @@ from huey import PriorityRedisExpireHuey, RedisExpireHuey, RedisHuey
 from huey.exceptions import TaskLockedException
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [RedisHuey, RedisExpireHuey, PriorityRedisExpireHuey])
 def test_immediate_and_scheduled_tasks_run(url, kind):
     huey = kind("shop", url=url)

@@ -17,6 +17,8 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_server import LocalServer
 
+pytestmark = pytest.mark.extended
+
 JOBS = 300 if RUN_ALL else 100
 VALUE = b"v" * 10_000
 

@@ -21,7 +21,7 @@ from support.waiting import wait_until
 JOBS = 300
 FAILOVERS = 3
 
-pytestmark = pytest.mark.parametrize("server", ["plain port"], indirect=True)
+pytestmark = [pytest.mark.extended, pytest.mark.parametrize("server", ["plain port"], indirect=True)]
 
 
 @pytest.fixture
@@ -64,7 +64,6 @@ def kill_primaries(server, processed, send):
     producer.join()
 
 
-@pytest.mark.extended("test_program_sees_no_error and test_dramatiq_loses_no_job_during_failovers")
 def test_celery_loses_at_most_one_in_flight_job_per_failover(server, url, client, processed, monkeypatch):
     # redis-py reloads a missing script only once. A failover between its SCRIPT LOAD and its EVALSHA
     # would stop the worker for good, so the worker reconnects after that error too.
@@ -100,7 +99,6 @@ def test_dramatiq_loses_no_job_during_failovers(server, url, client, processed):
     broker.close()
 
 
-@pytest.mark.extended("test_program_sees_no_error and test_dramatiq_loses_no_job_during_failovers")
 def test_rq_loses_no_job_during_failovers_if_its_worker_is_restarted(server, url, client, processed):
     class Worker(SimpleWorker):
         death_penalty_class = TimerDeathPenalty  # the signal-based class needs the main thread

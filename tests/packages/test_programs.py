@@ -18,7 +18,7 @@ from proxy.clusters import HOST, proxied_cluster
 from proxy.load import Workload
 from support.tiers import RUN_ALL
 
-pytestmark = pytest.mark.timeout(1_500)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(1_500)]
 
 Programs = dict[str, Callable[[str], Workload]]
 

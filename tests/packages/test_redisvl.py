@@ -6,6 +6,7 @@ from packages.plain_port import PlainPort
 from packages.search import redisvl_extensions, redisvl_indexes
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("scenario", [redisvl_indexes, redisvl_extensions], ids=["indexes", "extensions"])
 def test_scenario_continues_after_a_failover(server, failovers, scenario):
     with redis.Redis(port=server.port) as client:

@@ -7,6 +7,7 @@ from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 
+import pytest
 from django.test import Client
 from django.test.utils import override_settings
 from starlette.testclient import TestClient
@@ -15,6 +16,8 @@ from support.waiting import wait_until
 from pycluster.client import Cluster, ClusterError
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
+
+pytestmark = pytest.mark.extended
 
 NODES = 4
 SLOW_S = 3.0

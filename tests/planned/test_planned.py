@@ -19,7 +19,9 @@ PLANS = {
 }
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.gate_cases(
+    "a primary exits while its replica syncs", "the acknowledging nodes are killed and a third lags"
+)
 @pytest.mark.parametrize("plan", PLANS.values(), ids=PLANS)
 def test_acknowledged_writes_survive_scripted_faults(plan: str, tmp_path: Path) -> None:
     run_plan(Plan.parse(plan), tmp_path)

@@ -13,7 +13,7 @@ QUICK_FAULTS = {
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("aof")
 @pytest.mark.parametrize("persistence", PERSISTENCE)
 def test_replicas_equal_their_primaries_after_kills_and_restarts(persistence: str, tmp_path: Path) -> None:
     rounds = Rounds(tmp_path, seed="1")

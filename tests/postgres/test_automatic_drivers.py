@@ -18,11 +18,12 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 from support.followed_shop import COUNTER, INCREMENT, Order, assert_not_cached
-from support.sampling import rotating
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.client import AsyncCluster
 from pycluster.client.patterns import AsyncCache, Database
+
+pytestmark = pytest.mark.extended
 
 TENANT_INCREMENT = "UPDATE tenant.counters SET n = n + 1"
 PROGRAM = """
@@ -201,7 +202,6 @@ def test_asyncpg_is_tracked_only_through_the_orm(shop, cache_cluster, caplog):
     assert caplog.text.count("asyncpg without an ORM") == 4
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(
     ("before", "inside"),
     [
@@ -215,7 +215,6 @@ def test_statement_is_noticed_whatever_the_order_of_imports(shop, cache_cluster,
     assert (output, "psycopg2 without an ORM" in log) == ("[1, 1, 1] 3", True)
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("driver", ["psycopg", "pg8000"])
 def test_process_with_another_database_neither_reads_nor_stores_values(shop, cache_cluster, database, driver):
     database.execute("CREATE TABLE counters (id int)")
@@ -233,7 +232,6 @@ def test_process_with_another_database_neither_reads_nor_stores_values(shop, cac
     assert run_program(shop, cache_cluster, url, driver, unnamed)[0] == "[0, 0, 0] 3"
 
 
-@rotating
 def test_database_of_the_same_name_on_another_server_is_not_cached(shop, cache_cluster, caplog):
     name, url = shop.database.name, shop.url("psycopg")
     with PostgresServer() as server:

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from support.cached_reads import ORDERS_SQL
 from support.type_checkers import CHECKOUT
 from support.waiting import wait_until
@@ -48,6 +49,7 @@ wait_until(lambda: Client().get("/orders/7").json() == {"items": ["tea"]}, "the 
 """
 
 
+@pytest.mark.extended
 def test_django_cases(database, cache_cluster):
     database.execute(ORDERS_SQL + TABLES_SQL)
     follower = database.follow("orders:id,user_id", "Sales.Places:id,Code", "cafes:place_ptr_id,seats")

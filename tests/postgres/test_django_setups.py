@@ -12,6 +12,8 @@ from support.cached_reads import ORDERS_SQL
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
 
+pytestmark = pytest.mark.extended
+
 BACKEND = "pycluster.client.patterns.django.ClusterCache"
 PREAMBLE = """
 import asyncio, json, sys, django
@@ -111,7 +113,6 @@ def test_psycopg2_helpers_accept_watched_cursors(database):
     run(PSYCOPG2, database, cache | {"OPTIONS": {"timeout_s": 60}}, "psycopg")
 
 
-@pytest.mark.sample(cases=2)
 @pytest.mark.parametrize("how", ["variable", "option", "locmem.LocMemCache", "filebased.FileBasedCache"])
 def test_application_runs_without_a_cluster(database, no_cluster, tmp_path, how):
     if how == "variable":

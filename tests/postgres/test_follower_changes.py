@@ -33,6 +33,7 @@ def test_insert_update_and_delete_invalidate_only_the_old_and_new_values(databas
     assert (follower.status()["state"], follower.status()["changed_rows"]) == ("stopped", 4)
 
 
+@pytest.mark.extended
 def test_index_identity_and_unchanged_toast_values_identify_the_rows(database):
     large = "".join(uuid.uuid4().hex for _ in range(500))
     database.execute(
@@ -72,6 +73,7 @@ def test_values_match_however_python_and_postgresql_spell_them(database):
     assert [(query.is_hit(), len(query.read())) for query in queries] == [(False, 1)] * len(values)
 
 
+@pytest.mark.extended
 def test_streamed_transaction_takes_effect_only_at_its_commit(database):
     database.execute(ORDERS + "CREATE TABLE other (id int PRIMARY KEY)")
     database.follow("orders:user_id", "other:id")
@@ -90,6 +92,7 @@ def test_streamed_transaction_takes_effect_only_at_its_commit(database):
     wait_until(lambda: database.execute(streamed)[0][0] > 0, "evidence that PostgreSQL has streamed them")
 
 
+@pytest.mark.extended
 def test_huge_transaction_invalidates_the_table(database):
     database.execute(ORDERS)
     database.follow("orders:id")

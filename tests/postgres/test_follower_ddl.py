@@ -7,6 +7,8 @@ import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 EVENTS = """
 CREATE TABLE events (id int PRIMARY KEY, note text) PARTITION BY RANGE (id);
 CREATE TABLE low PARTITION OF events FOR VALUES FROM (0) TO (20) PARTITION BY RANGE (id);
@@ -42,7 +44,6 @@ def test_ddl_invalidates_its_table_but_maintenance_does_not(database):
         assert (query.is_hit(), query.is_hit(), other.is_hit()) == (False, True, True), sql
 
 
-@pytest.mark.extended("test_new_table_of_a_schema_waits_for_locks_and_transactions_while_the_rest_is_cached")
 def test_exclusive_lock_on_a_table_does_not_stall_the_follower(database):
     database.execute(ORDERS + "CREATE TABLE other (id int PRIMARY KEY)")
     database.follow("orders", "other")
@@ -108,7 +109,6 @@ def test_partitions_are_followed_through_their_root(database):
     assert not queries[0].is_hit(), follower.log
 
 
-@pytest.mark.extended("test_partitions_are_followed_through_their_root")
 def test_partition_that_comes_and_goes_between_two_heartbeats_is_noticed(database):
     database.execute(EVENTS)
     follower = database.follow("events:id")
@@ -122,7 +122,6 @@ def test_partition_that_comes_and_goes_between_two_heartbeats_is_noticed(databas
     assert not query.is_hit()
 
 
-@pytest.mark.extended("test_table_that_loses_its_identity_is_unpublished_and_the_rest_is_followed")
 def test_new_child_without_an_identity_stays_writable_and_stops_the_caching_of_its_parent(database):
     database.execute(f"{ORDERS} CREATE TABLE old () INHERITS (orders); ALTER TABLE old REPLICA IDENTITY FULL")
     follower = database.follow("orders:user_id")
@@ -139,7 +138,6 @@ def test_new_child_without_an_identity_stays_writable_and_stops_the_caching_of_i
     follower.wait_for("following")
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(
     ("setup", "hiding"),
     [

@@ -8,10 +8,11 @@ import psycopg
 import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.followed_database import FollowedDatabase
-from support.sampling import rotating
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.postgres import PostgresServer
+
+pytestmark = pytest.mark.extended
 
 SETTINGS = {
     # A session that turns on `synchronous_commit` stays between its commit record and visibility.
@@ -64,7 +65,6 @@ def test_tags_are_deleted_only_after_the_commit_is_visible(database):
     assert not query.is_hit()
 
 
-@pytest.mark.extended("test_tags_are_deleted_only_after_the_commit_is_visible")
 def test_first_lease_waits_for_open_transactions_and_a_killed_follower_leaves_no_slot(database):
     database.follow("orders:user_id").stop()
     with invisible_commit(database, "UPDATE orders SET note = 'c'"):
@@ -78,7 +78,6 @@ def test_first_lease_waits_for_open_transactions_and_a_killed_follower_leaves_no
     follower.wait_for("following")
 
 
-@pytest.mark.extended("test_streamed_transaction_takes_effect_only_at_its_commit")
 def test_prepared_transaction_takes_effect_at_its_commit(database):
     database.follow("orders:user_id")
     query = CachedQuery(database, user_id=1).warm()
@@ -137,7 +136,6 @@ def test_changes_and_ddl_wait_for_a_lagging_replica_and_an_unreachable_one_drops
         wait_until(lambda: not database.execute(SLOTS), "the slot's removal")
 
 
-@pytest.mark.extended("test_caching_resumes_after_a_switchover_to_a_listed_replica")
 def test_follower_moves_to_a_promoted_standby_although_the_old_primary_still_runs(database):
     with PostgresServer(SETTINGS, primary=database.server) as standby:
         hosts = f"127.0.0.1:{standby.port},127.0.0.1:{database.server.port}"
@@ -226,7 +224,6 @@ def test_value_from_a_pipeline_on_a_standby_is_not_cached(database, caplog, monk
         assert "has used a standby in a pipeline" in caplog.text
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("shutdown", [signal.SIGINT, signal.SIGTERM], ids=["fast", "smart"])
 def test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart(database, shutdown):
     follower, server = database.follow("orders:user_id"), database.server
@@ -241,7 +238,6 @@ def test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart(databa
     query.warm()
 
 
-@rotating
 def test_suspended_follower_loses_its_slot_and_then_discards_the_values(database):
     follower = database.follow("orders:user_id")
     query = CachedQuery(database, user_id=1).warm()
@@ -252,7 +248,6 @@ def test_suspended_follower_loses_its_slot_and_then_discards_the_values(database
     assert not query.is_hit()
 
 
-@pytest.mark.extended("test_follower_does_not_block_a_shutdown_and_resumes_after_the_restart")
 def test_silent_server_is_noticed(database):
     follower = database.follow("orders:user_id")
     database.server.send_signal(signal.SIGSTOP)

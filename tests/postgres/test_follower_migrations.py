@@ -10,6 +10,8 @@ from support.waiting import wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 
+pytestmark = pytest.mark.extended
+
 EVENTS = """
 CREATE TABLE events (id int PRIMARY KEY, note text) PARTITION BY RANGE (id);
 CREATE TABLE low PARTITION OF events FOR VALUES FROM (0) TO (10);
@@ -101,7 +103,6 @@ def test_new_table_of_a_schema_waits_for_locks_and_transactions_while_the_rest_i
     wait_until(CachedQuery(database, "late", id=1).is_hit, "the new table")
 
 
-@pytest.mark.extended("test_new_partition_beside_a_long_transaction_keeps_the_values_of_other_tables")
 def test_server_without_a_second_slot_still_gets_the_new_partition_followed(cache_cluster, tmp_path):
     with (
         PostgresServer({"max_replication_slots": "1"}) as server,
@@ -125,7 +126,6 @@ def test_follower_starts_without_a_renamed_table_and_reports_it(database):
     wait_until(CachedQuery(database, "keyed").is_hit, "the table under its old name")
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("slot", ["first", "next"])
 def test_table_that_loses_its_key_is_unpublished_while_a_slot_waits(database, slot):
     database.execute(EVENTS + KEYED)
@@ -141,7 +141,6 @@ def test_table_that_loses_its_key_is_unpublished_while_a_slot_waits(database, sl
         wait_until(lambda: is_writable(database, "keyed"), "the repair")
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize(
     ("version", "publication", "table"),
     [

@@ -2,8 +2,11 @@
 
 import time
 
+import pytest
 from support.cached_queries import ORDERS, CachedQuery
 from support.waiting import wait_until
+
+pytestmark = pytest.mark.extended
 
 PUBLIC = ("--schema", "public")
 IDENTITIES = "SELECT oid, relreplident FROM pg_class WHERE relnamespace = 'public'::regnamespace ORDER BY 1"

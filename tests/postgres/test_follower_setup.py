@@ -20,6 +20,8 @@ from pycluster.cli.commands import follow
 from pycluster.client.patterns.freshness import subscription
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 PASSWORD = "s3cret"
 
 
@@ -122,7 +124,6 @@ def test_slot_is_created_even_if_the_server_rejects_connection_checks(database, 
         assert connection.query("SHOW client_connection_check_interval") == [[shown]]
 
 
-@pytest.mark.extended("test_printed_sql_is_all_that_a_role_without_rights_needs")
 def test_publication_that_omits_changes_is_refused(database):
     row_filter = "WHERE (id > 1)" if database.connection.info.server_version >= 150_000 else ""
     database.execute(
@@ -161,7 +162,6 @@ def test_only_a_table_in_the_search_path_has_its_bare_name(database):
     assert (bare.is_hit(), by_user.is_hit(), other.is_hit()) == (False, False, True)
 
 
-@pytest.mark.extended("test_advice_on_rds_needs_no_superuser")
 def test_wal_level_and_wildcard_synchronous_standbys_are_refused(cache_cluster, tmp_path):
     settings = {
         "wal_level": "replica",

@@ -31,6 +31,7 @@ INSERT INTO orders SELECT n, 1 + mod(n, 4), nullif(mod(n, 5), 0), 'open' FROM ge
 _MORE_SEEDS = pytest.mark.extended(reason="seed 0 checks the same properties")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=_MORE_SEEDS) for seed in range(1, 6))])
 def test_cached_results_equal_uncached_ones_and_survive_unrelated_writes(database, seed):
     database.execute(SCHEMA_SQL)

@@ -32,6 +32,8 @@ from pycluster.client.patterns.database import (
     written_tables,
 )
 
+pytestmark = pytest.mark.extended
+
 LOWEST_VERSIONS = (
     *("django==4.2", "sqlalchemy==2.0.2", "psycopg[binary]==3.1.8", "psycopg2-binary==2.9.5"),
     *("asyncpg==0.27.0", "pg8000==1.30.1"),
@@ -68,7 +70,6 @@ def test_old_orm_is_unwatched_with_one_warning(shop, cache_cluster):
     assert log.count("sqlalchemy 1.4.54 is not supported, upgrade it to 2.0.2 or later") == 1
 
 
-@pytest.mark.extended(reason="the other tests in this folder use the newest versions")
 @pytest.mark.parametrize("django_driver", ["psycopg", "psycopg2"])
 def test_lowest_supported_versions_are_watched(shop, cache_cluster, django_driver):
     path = str(install_packages(*LOWEST_VERSIONS))

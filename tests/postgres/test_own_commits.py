@@ -10,6 +10,8 @@ from support.followed_database import FollowedDatabase
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.client.patterns import Cache, Database
 
+pytestmark = pytest.mark.extended
+
 TABLES_SQL = """
 CREATE TABLE visit (n int);
 CREATE TABLE product (id int PRIMARY KEY);

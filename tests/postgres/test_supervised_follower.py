@@ -17,13 +17,14 @@ from support.advice import advised_commands, follow_advice, wait_for_report, wai
 from support.command_line import CommandLine, pycluster
 from support.forked_commands import run_command
 from support.processes import running
-from support.sampling import rotating
 from support.waiting import wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.records import lock_holder
+
+pytestmark = pytest.mark.extended
 
 PASSWORD = "s3cret-of-postgres"
 
@@ -117,7 +118,6 @@ def test_follower_is_restarted_resumed_adopted_and_remembered(host: Host, dsn: s
     assert not host.cli.directory.follower_settings_file.exists()
 
 
-@rotating
 @pytest.mark.timeout(600)
 def test_working_follower_runs_until_its_successor_is_following(
     host: Host, dsn: str, postgres: PostgresServer
@@ -151,7 +151,6 @@ def test_working_follower_runs_until_its_successor_is_following(
     assert (changed.returncode, "no longer followed: plans" in changed.stderr) == (0, True), changed.stderr
 
 
-@pytest.mark.extended("test_unsafe_tables_are_reported_and_stay_writable_and_unchanged")
 @pytest.mark.timeout(600)
 def test_up_and_status_list_the_skipped_tables_of_a_schema(host: Host, dsn: str) -> None:
     execute(dsn, "CREATE TABLE keyless (id int)")
@@ -201,7 +200,6 @@ def test_password_is_only_in_one_private_file(host: Host, dsn: str, tmp_path: Pa
     assert (file.name, file.stat().st_mode & 0o777) == ("follower.json", 0o600)
 
 
-@rotating
 @pytest.mark.timeout(600)
 def test_configuration_error_reaches_the_user_and_clears_once_it_is_fixed(host: Host, dsn: str) -> None:
     execute(dsn, "CREATE TABLE keyless (id int)")
@@ -233,7 +231,6 @@ def test_follower_log_is_reopened_after_rotation(host: Host, dsn: str) -> None:
     assert Path(f"/proc/{pid}/fd/2").samefile(log)
 
 
-@pytest.mark.extended("the log of a follower with a configuration error")
 def test_advised_log_shows_why_the_follower_is_down(host: Host, postgres: PostgresServer, dsn: str) -> None:
     assert host.up("--follow", dsn, "--follow-table", "orders").returncode == 0
     name = host.wait_until_following()["database"]
@@ -247,7 +244,6 @@ def test_advised_log_shows_why_the_follower_is_down(host: Host, postgres: Postgr
     wait_until_resolved(host.cli, f"database {name}")
 
 
-@pytest.mark.extended("the same advice for the sharded keyspace")
 @pytest.mark.parametrize("remedy", ["follow", "forget"])
 def test_stopped_follower_of_a_redis_port_is_started_or_forgotten(host: Host, dsn: str, remedy: str) -> None:
     port = find_free_port_range(3)

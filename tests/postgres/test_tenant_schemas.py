@@ -63,6 +63,7 @@ def raise_price(tenants, db, table):
     return price
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("table", "how"),
     [

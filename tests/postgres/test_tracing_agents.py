@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 from support.extra_packages import install_packages
-from support.sampling import rotating
 
 AGENTS = ("ddtrace", "newrelic", "elasticapm", "sentry_sdk", "opentelemetry")
 REQUIREMENTS = (
@@ -56,7 +55,7 @@ def run_sites(sites, rounds):
     assert f"{len(sites)} passed" in done.stdout
 
 
-@rotating
+@pytest.mark.extended
 def test_page_is_cached_behind_the_proxies_of_agents():
     sample = [("ddtrace", "psycopg"), ("elasticapm", "psycopg2")]
     run_sites([(agent, None, driver) for agent, driver in sample], rounds=0)

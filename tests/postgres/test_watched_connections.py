@@ -495,6 +495,7 @@ class Lowered(sa.TypeDecorator[str]):
         return sa.func.lower(value)
 
 
+@pytest.mark.extended
 def test_attributes_are_translated_to_columns_and_database_values(shop):
     class Registry(DeclarativeBase):
         pass

@@ -3,6 +3,7 @@
 import random
 
 import attrs
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.tiers import RUN_ALL
@@ -26,6 +27,7 @@ KINDS = [
 ]
 
 
+@pytest.mark.extended
 @settings(max_examples=100 if RUN_ALL else 40)
 @given(
     messages=st.lists(

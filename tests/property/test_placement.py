@@ -74,8 +74,7 @@ def check_balanced(layout: Layout) -> None:
     assert max(primaries.values()) - min(primaries.values()) <= 1
 
 
-@pytest.mark.sample(cases=12)
-@pytest.mark.parametrize("seed", range(300 if RUN_ALL else 30))
+@pytest.mark.parametrize("seed", range(300 if RUN_ALL else 12))
 def test_any_layout_converges_by_safe_steps(seed):
     rng = random.Random(seed)
     copies, zones = rng.randint(1, 3), rng.choice([[""], ["a", "b"], ["a", "b", "c"], ["a", "a", "b", ""]])
@@ -143,9 +142,8 @@ def after_loss(rng: random.Random, ack_replicas: int) -> Layout:
     return attrs.evolve(layout, shards=tuple(shards))
 
 
-@pytest.mark.sample(cases=30)
 @pytest.mark.parametrize("ack_replicas", [0, 1, 2])
-@pytest.mark.parametrize("seed", range(300 if RUN_ALL else 20))
+@pytest.mark.parametrize("seed", range(300 if RUN_ALL else 10))
 def test_plan_completes_after_a_loss_whenever_the_data_fits(seed, ack_replicas):
     layout = after_loss(random.Random(seed), ack_replicas)
     plan = checked_plan(layout)
@@ -181,6 +179,7 @@ def test_shards_without_a_replica_keep_their_slots_if_merging_them_does_not_fit(
     assert not checked_plan(layout).steps
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("copies", "extra"), [(1, 0.0), (2, 1 / 2), (3, 2 / 3)])
 @pytest.mark.parametrize(("first", "last"), [(3, 12), pytest.param(5, 50, marks=pytest.mark.extended)])
 def test_each_joining_host_adds_its_capacity_and_copies_little_more_than_its_share(

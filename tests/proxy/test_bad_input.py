@@ -112,7 +112,7 @@ def test_unsupported_command_gets_an_error_and_keeps_the_connection(
         assert (executed.text.split()[0], after.text) == (b"EXECABORT", b"OK")
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.extended
 @pytest.mark.parametrize("protocol", ["redis", "memcached"])
 @pytest.mark.parametrize("value_bytes", [10_000, 4 * MEBIBYTE])
 def test_unread_replies_use_bounded_memory(
@@ -140,6 +140,7 @@ def test_unread_replies_use_bounded_memory(
         check_memory()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["GET", "MGET", "GETEX", "memcached get"])
 def test_clients_that_do_not_read_hold_few_replies(
     cluster: ProxiedCluster, bystander: Callable[[], None], kind: str

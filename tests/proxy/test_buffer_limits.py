@@ -11,6 +11,8 @@ from differential.wire import CLOSED, Wire
 from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, proxied_cluster, suspended
 from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 
+pytestmark = pytest.mark.extended
+
 OUTPUT_LIMIT_BYTES = 4 * MEBIBYTE
 OUTPUT_LIMITS = f"normal {OUTPUT_LIMIT_BYTES} 0 0 pubsub 16mb 0 0"
 PORT_LIMIT_BYTES = 48 * MEBIBYTE
@@ -97,7 +99,6 @@ def test_reply_above_the_limit_closes_its_client_without_a_retry(
     assert after[DISCONNECTIONS] - before[DISCONNECTIONS] == (kind != "memcached")
 
 
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("kind", ["cache", "redis"])
 def test_slow_subscriber_is_reported_and_then_disconnected(ports: dict[str, int], kind: str) -> None:
     with connect(ports[kind]) as other, stalled_subscriber(ports[kind]) as subscriber:

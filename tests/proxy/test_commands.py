@@ -90,7 +90,7 @@ GENERATED = frozenset(name for group in GROUPS.values() for name in group) - NOT
 KEYSPACE_GROUPS = [name for name in GROUPS if name not in ("acl", "server", "sort", "transaction", "pubsub")]
 
 
-@pytest.mark.sample(cases=4)
+@pytest.mark.gate_cases("string", "hash", "generic", "scripting")
 @pytest.mark.parametrize("group", KEYSPACE_GROUPS)
 def test_generated_sequences_match_valkey(pair: Pair, group: str) -> None:
     shrinking = ShrinkingLimit()
@@ -119,6 +119,7 @@ def test_generated_transactions_on_one_slot_match_valkey(pair: Pair) -> None:
     check()
 
 
+@pytest.mark.extended
 def test_generated_per_shard_transactions_match_valkey(per_shard_pair: Pair) -> None:
     shrinking = ShrinkingLimit()
 
@@ -131,7 +132,7 @@ def test_generated_per_shard_transactions_match_valkey(per_shard_pair: Pair) -> 
     check()
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("generic", "transaction")
 @pytest.mark.parametrize("group", ["generic", "list", "set", "sort", "transaction"])
 def test_proxy_of_a_plain_port_needs_no_hash_tags(single_shard_pair: Pair, group: str) -> None:
     shrinking = ShrinkingLimit()

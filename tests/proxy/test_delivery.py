@@ -110,11 +110,13 @@ def test_switchover_with_a_slow_commit_loses_no_message(
         cluster.wait_for_replica(replica)
 
 
+@pytest.mark.extended
 def test_rolling_restart_loses_no_message(cluster: ProxiedCluster, ports: dict[str, int]) -> None:
     with running_workloads(workloads_at(redis=ports["redis"], cache=ports["cache"])):
         cluster.cli.succeed("restart", "--rolling")
 
 
+@pytest.mark.extended
 def test_migrations_lose_no_message(cluster: ProxiedCluster, ports: dict[str, int]) -> None:
     home, other = cluster.primary_of("b"), cluster.other_primary("b")
     with running_workloads(workloads_at(cache=ports["cache"])) as wait_for_progress:
@@ -186,6 +188,7 @@ def test_subscribers_that_miss_the_cutover_of_slot_zero_are_disconnected(
     cluster.move_slots("0", home)
 
 
+@pytest.mark.extended
 def test_restart_of_the_only_node_with_slot_zero_disconnects_channel_subscribers() -> None:
     with proxied_cluster(nodes=2) as cluster:
         port, home = cluster.open_port("--cache-port"), cluster.primary_of("b")
@@ -199,6 +202,7 @@ def test_restart_of_the_only_node_with_slot_zero_disconnects_channel_subscribers
             assert sharded.frames(1)[0].items[-1].text == b"kept"
 
 
+@pytest.mark.extended
 def test_restart_without_a_replica_loses_no_message_and_disconnects_event_subscribers() -> None:
     with proxied_cluster(nodes=1, settings=SETTINGS) as cluster:
         port, workloads = cluster.open_port("--redis-port"), workloads_at(proxy=cluster.port)

@@ -136,6 +136,7 @@ def send_until_closed(connection: socket.socket, requests: bytes) -> None:
             connection.sendall(requests)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("protocol", ["redis", "memcached"])
 def test_endless_pipeline_gets_the_reply_to_each_command_that_ran(
     cluster: ProxiedCluster, protocol: str

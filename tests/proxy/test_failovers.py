@@ -249,7 +249,7 @@ def test_publish_after_a_change_of_primaries_waits_for_restored_subscriptions(
     cluster.wait_for_replica(replica)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("is_sharded", [True, False])
 def test_settings_and_users_outlive_the_nodes_that_received_them(
     cluster: ProxiedCluster, is_sharded: bool
@@ -295,6 +295,7 @@ def test_commands_for_all_keys_wait_for_a_key_by_key_migration(cluster: ProxiedC
         assert [frame.text for frame in wire.frames(3)] == [b"2", b"OK", b"0"]
 
 
+@pytest.mark.extended
 def test_flush_is_repeated_if_a_slot_leaves_and_returns() -> None:
     with proxied_cluster(nodes=3) as cluster, Wire(cluster.port) as wire:
         source, target, slow = cluster.primaries()
@@ -312,6 +313,7 @@ def test_flush_is_repeated_if_a_slot_leaves_and_returns() -> None:
             assert node.dbsize() == 0
 
 
+@pytest.mark.extended
 def test_scan_returns_every_key_across_failovers_and_resharding(cluster: ProxiedCluster) -> None:
     keys = {b"key:%d" % number for number in range(3_000)}
     faults: list[Callable[[], None]] = [

@@ -92,7 +92,7 @@ def test_pubsub_conversation_matches_valkey(pair: Pair, name: str, resp: int) ->
     check_conversation(pair, CONVERSATIONS[name], resp=resp, ignored={"HELLO"})
 
 
-@pytest.mark.sample(cases=8)
+@pytest.mark.extended
 @pytest.mark.parametrize("prefix", ["", "P", "S"])
 @pytest.mark.parametrize("form", ["command", "transaction", "script"])
 def test_publish_does_not_overtake_an_unconfirmed_subscription(pair: Pair, prefix: str, form: str) -> None:

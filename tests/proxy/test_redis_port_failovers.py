@@ -9,7 +9,6 @@ from proxy import load
 from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
 from proxy.comparison import commands
 from proxy.redis_port import call, client_fields, read_until, send
-from support.sampling import rotating
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster
@@ -170,6 +169,7 @@ def test_replayed_write_to_a_watched_key_aborts_the_transaction(cluster: Proxied
     cluster.wait_for_replica(replica)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("source", ["stream", "snapshot"])
 def test_killed_client_is_not_restored_by_the_new_primary(
     cluster: ProxiedCluster, port: int, source: str
@@ -216,7 +216,7 @@ def test_kill_is_not_confirmed_until_the_replica_has_it(cluster: ProxiedCluster,
         assert killed.frames(1) == [CLOSED]
 
 
-@rotating
+@pytest.mark.extended
 def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluster, port: int) -> None:
     def increment() -> object:
         with client.pipeline(transaction=True) as transaction:
@@ -229,6 +229,7 @@ def test_transaction_of_the_python_client_is_not_reopened(cluster: ProxiedCluste
         assert (client.incr("k"), increment()) == (2, [3])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "case",
     [

@@ -26,6 +26,8 @@ from pycluster.node.proxy.spec import ProxyConfig, ProxyPort
 from pycluster.supervisor.processes.proxy import proxy_config
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 PASSWORD = "password-for-round-trips"
 VALUE = b"v" * 100
 TIME_WAIT = "06"

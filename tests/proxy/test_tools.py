@@ -18,6 +18,8 @@ from pycluster.supervisor.monitoring.report.report import SILENT
 from pycluster.transfer.backup.target_state import fetch_target_state
 from pycluster.transfer.endpoints import connect_endpoint
 
+pytestmark = pytest.mark.extended
+
 KEYS = {f"key:{number}".encode(): str(number).encode() for number in range(100)}
 REDIS_PORTS = ["node", "replica", "plain", "proxy", "plain proxy"]
 
@@ -78,7 +80,6 @@ def test_backup_is_complete_or_refused(cluster: ProxiedCluster, kind: str, tmp_p
         assert f"wrote {len(KEYS)} keys" in done.stdout, done.stderr
 
 
-@pytest.mark.sample(cases=5)
 @pytest.mark.parametrize("kind", REDIS_PORTS)
 @pytest.mark.parametrize("command", ["restore", "import"])
 def test_target_receives_all_keys(

@@ -90,6 +90,7 @@ def test_encodings_and_hash_order_are_no_difference(pair: Pair) -> None:
     assert compare(*pair) > 1_800
 
 
+@pytest.mark.extended
 def test_concurrent_writes_and_expiries_are_no_difference(pair: Pair) -> None:
     with Cluster("127.0.0.1", pair[0].port, decode_responses=True) as client, ThreadPoolExecutor() as pool:
         writes = ExpiringWrites(client, "", random.Random(1))

@@ -99,13 +99,13 @@ def test_restart_from_rdb_keeps_every_key(full: FullNode, tmp_path: Path, start:
     full.assert_fits(start(**OPTIONS, dir=str(tmp_path)))
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("two kinds")
 def test_restart_from_aof_keeps_every_key(full: FullNode, tmp_path: Path, start: StartPeer) -> None:
     shutil.copytree(full.primary.folder / "appendonlydir", tmp_path / "appendonlydir")
     full.assert_fits(start(**OPTIONS, **AOF_OPTIONS, dir=str(tmp_path)))
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 def test_restore_into_a_node_of_the_same_size_keeps_every_key(full: FullNode, start: StartPeer) -> None:
     target = start(**OPTIONS)
     with full.primary.process.connect() as source, target.process.connect() as wire:
@@ -132,6 +132,7 @@ def test_promotion_of_a_replica_that_received_every_write_keeps_every_key(full: 
     full.assert_fits(full.replica)
 
 
+@pytest.mark.extended
 def test_rotations_keep_every_key(full: FullNode) -> None:
     with full.primary.process.connect() as wire:
         compression = Compression(wire)
@@ -140,6 +141,7 @@ def test_rotations_keep_every_key(full: FullNode) -> None:
             full.assert_fits(full.primary)
 
 
+@pytest.mark.extended
 def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
     full: FullNode, tmp_path: Path, start: StartPeer
 ) -> None:
@@ -154,7 +156,7 @@ def test_restart_keeps_every_key_even_if_the_data_has_grown_by_half(
     wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the lowered limit to apply")
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.extended
 @pytest.mark.parametrize("cause", ["higher limit", "memory shortage"])
 def test_large_allowance_ends(full: FullNode, tmp_path: Path, cause: str) -> None:
     full.primary.command("SAVE")

@@ -146,7 +146,7 @@ def digests(node: ServedEngine) -> dict[bytes, tuple[str, bool]]:
         return {key: (str(value), client.ttl(key) > 0) for key, value in zip(keys, values, strict=True)}
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(3))
 def test_slots_migrate_intact_while_clients_write(
     source: ServedEngine, target: ServedEngine, seed: int

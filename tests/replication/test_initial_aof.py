@@ -10,6 +10,7 @@ KEYS = 200_000
 SAVES = {"without save points": "", "with save points": "3600 1"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("save", SAVES.values(), ids=SAVES)
 @pytest.mark.parametrize("args", [(b"SHUTDOWN",), (b"SHUTDOWN", b"NOSAVE")], ids=["save", "nosave"])
 def test_shutdown_right_after_enabling_aof_keeps_all_data(

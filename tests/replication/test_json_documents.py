@@ -72,6 +72,7 @@ def test_aof_of_redis_8_keeps_its_meaning_after_this_release_has_extended_it(
     assert results(node) == RESULTS
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("version", "commands"),
     [

@@ -23,6 +23,7 @@ def restart(peer: Peer, proxy: Proxy) -> None:
     proxy.target = peer.port
 
 
+@pytest.mark.extended
 @each_persistence
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"),

@@ -5,11 +5,12 @@ import os
 import pytest
 from replication.servers import StartPeer
 from replication.storm import Storm
-from support.tiers import RUN_ALL
+from support.tiers import RUN_ALL, SEED
 
 SECONDS = float(os.environ.get("PYCLUSTER_STORM_SECONDS", "8"))
 """The duration per seed. `scripts/tools/storm` sets it."""
-SEEDS = [int(seed) for seed in os.environ.get("PYCLUSTER_STORM_SEEDS", "1 2" if RUN_ALL else "1").split()]
+SUITE_SEEDS = [SEED, SEED + 1] if RUN_ALL else [SEED]
+SEEDS = [int(seed) for seed in os.environ.get("PYCLUSTER_STORM_SEEDS", "").split()] or SUITE_SEEDS
 
 
 @pytest.mark.timeout(SECONDS + 120)

@@ -58,7 +58,7 @@ def peak_resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("ours")
 @pytest.mark.parametrize("kind", ["ours", "valkey"])
 def test_snapshot_from_disk_equals_the_primary(start: StartPeer, kind: str) -> None:
     primary, replica = start_pair(start, kind)
@@ -72,6 +72,7 @@ def test_snapshot_from_disk_equals_the_primary(start: StartPeer, kind: str) -> N
     assert not list(replica.folder.glob("temp-*"))
 
 
+@pytest.mark.extended
 def test_stream_that_follows_a_length_prefixed_snapshot_waits_for_the_load(start: StartPeer) -> None:
     primary, replica = start_pair(start, "valkey")
     primary.client.config_set("repl-diskless-sync", "no")
@@ -90,6 +91,7 @@ def test_snapshot_that_fits_beside_the_old_data_needs_no_file(start: StartPeer) 
     assert "master_syncs_to_disk" not in replica.info
 
 
+@pytest.mark.extended
 def test_full_sync_of_a_full_replica_needs_no_second_copy(start: StartPeer) -> None:
     primary, replica = start(), start(maxmemory="128mb")
     write_keys(primary.client, "new", 100_000)
@@ -123,6 +125,7 @@ def test_load_outlives_the_link_and_continues_with_a_partial_resync(start: Start
     assert primary.client.info("stats")["sync_full"] == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "options",
     [
@@ -202,6 +205,7 @@ def test_replica_without_disk_space_or_memory_keeps_its_data_and_retries(
     assert (replica.client.exists("{k}new:1"), replica.info["master_syncs_to_disk"]) == (1, 1)
 
 
+@pytest.mark.extended
 def test_replica_is_promoted_with_the_whole_snapshot_if_its_primary_dies_during_the_load(
     tmp_path: Path,
 ) -> None:

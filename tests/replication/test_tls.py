@@ -22,6 +22,7 @@ def tls_options(authority: Authority, name: str) -> dict[str, str]:
     return {**files, "tls_port": str(free_port()), "tls_replication": "yes", "tls_cluster": "yes"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), [("ours", "redis"), ("redis", "ours")])
 def test_replication_and_migrate_work_over_tls(
     start: StartPeer, authority: Authority, primary_kind: str, replica_kind: str

@@ -63,7 +63,7 @@ def test_waitaof_fails_when_appendonly_is_turned_off(start: StartPeer, kind: str
         assert "numlocal is set but appendonly is disabled" in get_reply()
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.gate_cases("everysec-ours-ours", "always-ours-valkey", "always-valkey-ours")
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("ours", "valkey"), ("valkey", "ours")]
 )

@@ -173,6 +173,7 @@ def test_all_vectors_of_a_json_document_are_restored(node):
     ) == [1, b"doc:7"]
 
 
+@pytest.mark.extended
 def test_damaged_or_incomplete_graph_is_rebuilt(node):
     create_indexes(node)
     dump, rng = saved_dump(node), random.Random(1)

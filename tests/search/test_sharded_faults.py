@@ -50,6 +50,7 @@ def workloads(cluster: ProxiedCluster, node: NodeReport) -> dict[str, Workload]:
     }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", [ProxiedCluster.kill, ProxiedCluster.switch_over])
 @pytest.mark.parametrize("has_first_slot", [True, False])
 def test_clients_without_retries_do_not_notice_a_failover(
@@ -85,6 +86,7 @@ def test_migration_ends_only_when_all_vectors_of_a_large_document_are_indexed(
     cluster.move_slots("0", source)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "takes_all_slots",
     [True, pytest.param(False, marks=pytest.mark.extended("test_clients_do_not_notice_slot_migrations"))],
@@ -137,6 +139,7 @@ def test_search_on_an_incomplete_index_gets_loading_and_other_commands_are_serve
                 assert info[info.index(b"Index Errors") + 1][-1] == b"OOM failure"
 
 
+@pytest.mark.extended
 def test_stalled_backfill_is_reported_and_ends_the_wait_of_a_planned_step(cluster: ProxiedCluster) -> None:
     primary = cluster.other_primary(FIRST_SLOT_KEY)
     stall = f"{primary.name} has stopped building its search indexes at 0 %"

@@ -99,6 +99,7 @@ def test_server_sends_intermediate_cas_to_clients_that_trust_only_the_root(
 BOM = "\ufeff"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "change",
     [
@@ -143,6 +144,7 @@ def test_openssl_trusted_certificate_format_is_accepted(
     assert ping(node.port, files, authority.certificate) == b"+PONG\r\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", [1, 3])
 def test_rotation_with_a_mismatched_key_keeps_the_old_certificate(
     authority: Authority, tmp_path: Path, version: int

@@ -14,6 +14,8 @@ from support.waiting import wait_until
 from pycluster.supervisor import LocalServer
 from pycluster.supervisor.errors import InputError, SupervisorError
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["pytester"]
 
 

@@ -10,7 +10,7 @@ from support.server_program import running_server
 from support.waiting import wait_until
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("command", "pattern"), [("BGSAVE", "dump.rdb"), ("BGREWRITEAOF", "appendonlydir/*.base.rdb")]
 )

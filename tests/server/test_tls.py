@@ -88,6 +88,7 @@ def test_tls_1_2_uses_only_the_configured_ciphers(server: Peer, files: dict[str,
             run(client, "CONFIG", "SET", "tls-ciphers", "")
 
 
+@pytest.mark.extended
 def test_large_values_and_pipelines_arrive_intact(server: Peer, files: dict[str, str]) -> None:
     value = os.urandom(3_000_000)
     with tls_client(server.options["tls_port"], files) as client:

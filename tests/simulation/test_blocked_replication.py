@@ -77,7 +77,9 @@ def reports(world):
     ]
 
 
-@pytest.mark.sample(cases=6)
+@pytest.mark.gate_cases(
+    "slots-False", "slots-True", "plain-port-True", "two-acknowledgements-False", "fsync-True"
+)
 @pytest.mark.parametrize("both_ways", [False, True])
 @pytest.mark.parametrize(
     "options",
@@ -288,6 +290,7 @@ def test_invariants_detect_a_promotion_without_fencing():
         run()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", (1, 2, 3, 4) if RUN_ALL else (1, 4))
 def test_invariants_hold_when_blocked_replication_meets_other_faults(seed):
     only = ("block_replication", "block_replication", "kill_node", "kill_bus", "switch_over", "move_slots")

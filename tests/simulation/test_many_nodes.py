@@ -7,8 +7,9 @@ from support.tiers import RUN_ALL
 
 from pycluster.cluster.messages.peers import HeartbeatReply, VoterReport
 
+pytestmark = pytest.mark.extended
 
-@pytest.mark.extended("test_large_cluster_detects_a_crash_quickly_with_low_idle_traffic")
+
 def test_hundred_node_cluster_survives_faults_with_low_bus_traffic():
     steps = 20 if RUN_ALL else 6
     run = run_plan(Plan(seed=1, hosts=5, nodes=100, steps=steps, pause_ms=6_000, pace=40.0))

@@ -8,7 +8,7 @@ from simulation.mutants import MUTANTS
 SEEDS_MAX = 100
 
 
-@pytest.mark.sample(cases=8)
+@pytest.mark.extended
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
 def test_mutant_violates_an_invariant(mutant):
     assert any(is_caught(mutant, seed) for seed in range(mutant.seed, mutant.seed + SEEDS_MAX))

@@ -73,6 +73,7 @@ def test_lease_requests_of_fenced_hosts_do_not_run_the_timers():
     handle_time.assert_not_called()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("disk_ms", [3, 100])
 def test_hosts_that_fail_and_return_together_share_proposals_and_versions(disk_ms):
     world = LaggingWorld(10)

@@ -6,7 +6,6 @@ from simulation.placement_invariants import convergence_problem
 from simulation.runs import CONVERGE_MS, Plan, run_plan
 from simulation.scenario_helpers import coordinator_of, start_cluster, wait
 from simulation.world import World
-from support.tiers import RUN_ALL
 
 from pycluster.cluster.map.placement_changes import (
     SetDraining,
@@ -42,9 +41,9 @@ def assignments(world: World) -> object:
     return cluster_map.members, [(shard.shard_id, shard.slots) for shard in cluster_map.shards]
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("1-1")
 @pytest.mark.parametrize("ack_replicas", [0, 1])
-@pytest.mark.parametrize("seed", range(1, 9) if RUN_ALL else [1])
+@pytest.mark.parametrize("seed", range(1, 9))
 def test_hosts_and_zones_come_and_go_under_random_faults(seed, ack_replicas):
     run = run_plan(Plan(seed=seed, ack_replicas=ack_replicas, steps=10, is_auto_placement=True))
     assert run.world.invariants.newest.placement.is_auto
@@ -184,6 +183,7 @@ def test_cluster_shrinks_to_one_host_that_was_not_the_voter():
     assert cluster_map.voters == (cluster_map.hosts[0].host_id,)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_shards_that_cannot_acknowledge_writes_after_a_loss_are_merged(replicas):
     world = start_cluster(

@@ -12,10 +12,10 @@ from pathlib import Path
 import attrs
 import pytest
 from simulation.runs import PAUSE_MS, Plan, run_plan, shrink
-from support.tiers import RUN_ALL
+from support.tiers import RUN_ALL, SEED
 
 TESTS = Path(__file__).resolve().parents[1]
-SEEDS = (1, 2, 3, 4, 5) if RUN_ALL else (1, 4)
+SEEDS = range(SEED, SEED + 5, 1 if RUN_ALL else 3)
 PLANS = [
     Plan(seed=0, hosts=1),
     Plan(seed=0, hosts=1, ack_replicas=1),
@@ -31,12 +31,12 @@ def plan_id(plan: Plan) -> str:
     return f"{plan.hosts}-hosts-{plan.ack_replicas}-acks"
 
 
-@pytest.mark.sample(cases=4)
+@pytest.mark.gate_cases("1-hosts-0-acks", "3-hosts-1-acks", "5-hosts-2-acks")
 @pytest.mark.parametrize("plan", PLANS, ids=plan_id)
 def test_invariants_hold_under_random_faults(plan):
     for seed in SEEDS:
         # With the short pause, faults arrive before the cluster has recovered from the previous one.
-        pause_ms = PAUSE_MS if seed <= 2 else 400
+        pause_ms = PAUSE_MS if seed < SEED + 2 else 400
         run = run_plan(attrs.evolve(plan, seed=seed, pause_ms=pause_ms))
         assert run.world.invariants.committed
 
@@ -46,6 +46,7 @@ def test_invariants_hold_if_buses_crash_with_their_nodes():
     assert run_plan(Plan(seed=1, hosts=2, pause_ms=700, only=faults)).world.invariants.primary_changes
 
 
+@pytest.mark.extended
 def test_seed_replays_a_run_exactly():
     """The replay is identical across processes with different string hash seeds."""
     code = (

@@ -52,10 +52,12 @@ def in_sync_zones(world: World) -> list[str]:
     return sorted(cluster_map.zone_of(each.node_id) for each in cluster_map.shards[0].in_sync_set)
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases(
+    "a replica in the primary's zone-True-kill_zone", "a replica in the primary's zone-False-partition_zone"
+)
 @pytest.mark.parametrize("fault", [kill_zone, partition_zone])
 @pytest.mark.parametrize("holds_coordinator", [True, False])
-@pytest.mark.parametrize("layout", LAYOUTS if RUN_ALL else ["a replica in the primary's zone"])
+@pytest.mark.parametrize("layout", LAYOUTS)
 def test_all_shards_accept_writes_soon_after_a_zone_is_lost(layout, holds_coordinator, fault):
     zones, options = LAYOUTS[layout]
     world = start_zoned_cluster(1, zones, **options)

@@ -1,8 +1,8 @@
-"""The division of the Python tests into two tiers, and the switch for the extended tests.
+"""The division of the Python tests into two tiers, and the switches of `scripts/test`.
 
-`scripts/test` runs the first tier, and CI runs both. A test is in the second tier unless it is listed here.
-An entry is a folder, a file or a test function, relative to `tests/`. A list is used instead of markers, so
-that the first tier does not import the other files and their dependencies.
+`scripts/test` runs the first tier, and the gate (`.ci/run`) runs both. A test is in the second tier unless it
+is listed here. An entry is a folder, a file or a test function, relative to `tests/`. A list is used instead
+of markers, so that the first tier does not import the other files and their dependencies.
 
 The first tier must stay within three minutes on two cores. Its tests need only the `test` extra: no root,
 outside program, network access or load generator.
@@ -12,6 +12,10 @@ import os
 
 RUN_ALL = os.environ.get("PYCLUSTER_TEST_ALL") == "1"
 """Whether `scripts/test --all` is running, which adds the `extended` tests and uses larger inputs."""
+
+DEFAULT_SEED = 1
+SEED = int(os.environ.get("PYCLUSTER_TEST_SEED", DEFAULT_SEED))
+"""The seed for generated input, which only `scripts/test --seed` changes."""
 
 LOAD_PAUSE_S = 0.0 if RUN_ALL else 0.003
 """The pause between the requests of a background client, which would otherwise use a full core."""

@@ -1,7 +1,5 @@
 """The division of the tests into tiers."""
 
-import ast
-import re
 from pathlib import Path
 
 from support.tiers import FIRST_TIER, tier_of, tiers_in
@@ -14,19 +12,6 @@ def test_every_entry_names_existing_tests() -> None:
         path, _, function = entry.partition("::")
         assert (TESTS / path).exists(), entry
         assert not function or f"def {function}(" in (TESTS / path).read_text(), entry
-
-
-def test_every_listed_file_or_function_runs_with_any_sample_seed() -> None:
-    """The entries include the README's highlights. A sample without a group keeps at least one case."""
-    omitting = re.compile(r"pytest\.mark\.extended|sampled|rotating|pytest\.mark\.sample\(.*group=")
-    for entry in (each for each in FIRST_TIER if ".py" in each):
-        path, _, function = entry.partition("::")
-        assert any(
-            not any(omitting.match(ast.unparse(each)) for each in node.decorator_list)
-            for node in ast.parse((TESTS / path).read_text()).body
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-            and (node.name == function if function else node.name.startswith("test_"))
-        ), entry
 
 
 def test_only_listed_tests_are_in_the_first_tier() -> None:

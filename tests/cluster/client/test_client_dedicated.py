@@ -60,7 +60,7 @@ def test_dedicated_connection_keeps_its_session_state(shell: str, address: tuple
     shells.run(shell, scenario, address)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("blocking")
 def test_partially_sent_batch_is_reported_as_maybe_executed(
     shell: str,
 ) -> None:

@@ -71,7 +71,7 @@ print("done")
 """
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("pycluster")
 def test_waiting_greenlet_does_not_block_other_greenlets(address: tuple[str, int]) -> None:
     pytest.importorskip("gevent")
     command = [sys.executable, "-c", PROGRAM, address[0], str(address[1])]

@@ -184,6 +184,7 @@ def test_multiplexer_resumes_sending_after_an_interrupt(monkeypatch: pytest.Monk
     assert interrupted
 
 
+@pytest.mark.extended
 def test_interrupt_during_connect_or_retry_leaks_no_connection() -> None:
     def first_command() -> None:
         client.get("k")

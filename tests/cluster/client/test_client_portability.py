@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from client_servers.tls import TlsProxy, make_certificate
-from support.sampling import rotating
 
 from pycluster.client import Cluster
 from pycluster.client.protocol import accelerator
@@ -66,7 +65,7 @@ def urls(pycluster_cluster, pycluster_session_server, tmp_path_factory) -> Itera
         yield [pycluster_cluster.url, f"rediss://{proxy.address}?ssl_cert_reqs=none"]
 
 
-@rotating
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "system",
     ["native"]
@@ -86,6 +85,7 @@ def test_every_feature_works_and_unclosed_clients_exit_silently(urls: list[str],
     assert (output, errors) == ("done\n", ""), errors
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("repetition", REPETITIONS)
 def test_client_that_is_loaded_twice_returns_the_right_replies(pycluster_cluster, repetition: str) -> None:
     with Cluster(*pycluster_cluster.address, timeout_s=60) as cluster:

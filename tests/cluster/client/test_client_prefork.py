@@ -37,6 +37,7 @@ SERVERS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", SERVERS)
 def test_workers_can_use_a_client_created_before_the_fork(
     name: str, tmp_path: Path, valkey_cluster: ValkeyCluster

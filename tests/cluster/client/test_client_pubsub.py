@@ -153,7 +153,7 @@ def test_polling_without_a_timeout_receives_messages(shell: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("asyncio")
 def test_subscription_confirmed_after_subscribe_returned_reports_missed_messages(shell: str) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:

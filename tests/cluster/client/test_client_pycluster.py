@@ -19,6 +19,7 @@ def killable_cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
+@pytest.mark.extended
 def test_client_retries_until_a_killed_node_restarts(shell: str, killable_cluster: LocalCluster) -> None:
     async def scenario(client: Any) -> None:
         values = {f"killed:{number}": str(number) for number in range(60)}
@@ -57,7 +58,7 @@ def replicated_cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("blocking", "asyncio")
 def test_failover_causes_no_failed_reads_or_duplicate_writes(
     shell: str, replicated_cluster: LocalCluster
 ) -> None:

@@ -76,6 +76,7 @@ def test_oversized_reply_raises_protocol_error(shell: str, reply: str) -> None:
         shells.run(shell, scenario, server.address)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("reply", ENDLESS)
 def test_timeout_applies_while_data_keeps_arriving(shell: str, reply: str) -> None:
     async def scenario(client: Any) -> None:
@@ -92,7 +93,7 @@ def test_timeout_applies_while_data_keeps_arriving(shell: str, reply: str) -> No
         shells.run(shell, scenario, server.address)
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("shell", ["trio", "asyncio"])
 def test_shared_connection_is_replaced_after_an_endless_reply_times_out(
     shell: str, monkeypatch: pytest.MonkeyPatch

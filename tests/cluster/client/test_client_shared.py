@@ -85,6 +85,7 @@ def test_closing_while_connecting_leaks_no_connection(backend: str, monkeypatch:
         anyio.run(main, backend=backend)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_awaited", [True, False])
 def test_asyncio_commands_behind_a_full_send_buffer_time_out(is_awaited: bool) -> None:
     resumed = threading.Event()
@@ -119,7 +120,7 @@ def test_asyncio_commands_behind_a_full_send_buffer_time_out(is_awaited: bool) -
             resumed.set()
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("asyncio")
 @BACKENDS
 def test_reads_move_to_the_new_primary_after_one_timeout(backend: str) -> None:
     async def main() -> None:

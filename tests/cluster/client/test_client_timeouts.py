@@ -114,7 +114,7 @@ def test_timeout_triggers_a_slot_map_refresh_from_other_nodes(shell: str) -> Non
         shells.run(shell, scenario, hung.address)
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("blocking", "asyncio")
 def test_connect_timeout_leaves_time_to_discover_the_new_primary(shell: str) -> None:
     async def scenario(client: Any) -> None:
         assert await client.incr("foo") == 1

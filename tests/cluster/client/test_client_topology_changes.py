@@ -94,7 +94,7 @@ def test_watch_finds_the_new_primary_without_a_redirect(shell, old, new, failure
     shells.run(shell, scenario, old.address)
 
 
-@pytest.mark.sample(cases=2)
+@pytest.mark.gate_cases("blocking", "trio")
 def test_watch_after_a_timeout_refreshes_the_slot_table(shell, old, new):
     async def scenario(client: Any) -> None:
         await client.set("foo", 0)
@@ -136,7 +136,6 @@ async def call_method(client: Any, name: str, *, is_pipelined: bool) -> Any:
     return (await pipe.execute())[0]
 
 
-@pytest.mark.sample(cases=6)
 @pytest.mark.parametrize("failure", [None, b"-READONLY You can't write against a read only replica.\r\n"])
 @pytest.mark.parametrize("is_pipelined", [False, True])
 def test_command_for_all_shards_follows_a_failover_to_any_node(shell, old, new, failure, is_pipelined):

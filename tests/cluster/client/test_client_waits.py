@@ -19,7 +19,7 @@ from pycluster.client.errors import DeadlineExceededError, NoScriptError, Unansw
 SCRIPT = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 
 
-@pytest.mark.sample(cases=4)
+@pytest.mark.gate_cases("blocking-pycluster", "trio-pycluster", "asyncio-pycluster")
 def test_blocking_command_extends_the_default_timeout(shell: str, address: tuple[str, int]) -> None:
     timeout_s = 0.2
 

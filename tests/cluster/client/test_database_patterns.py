@@ -393,7 +393,7 @@ def test_set_replaces_an_unwritten_value_and_expires_only_after_the_write(
         assert 60 < cluster.ttl(cache.prefix + "long") <= 600
 
 
-@pytest.mark.sample(cases=1)
+@pytest.mark.gate_cases("pycluster")
 def test_write_through_saves_only_after_a_pending_change(
     scripted: tuple[str, int], database: Database
 ) -> None:

@@ -15,7 +15,7 @@ import redis
 from client_servers.django_backend import url
 from django.core.cache.backends.locmem import LocMemCache
 from support.accelerator import both_implementations
-from support.sampling import SEED
+from support.tiers import SEED
 
 from pycluster.client.errors import ResponseError
 from pycluster.client.patterns.django import ClusterCache, near
@@ -115,7 +115,7 @@ def comparison(address: tuple[str, int], options: str) -> Iterator[Comparison]:
         near._near_caches.popitem()[1].__exit__()
 
 
-@pytest.mark.sample(cases=3)
+@pytest.mark.gate_cases("valkey-default", "pycluster-uncompressed", "pycluster-near-cache")
 @pytest.mark.parametrize("options", OPTIONS)
 def test_random_calls_match_locmem_cache(comparison: Comparison, request: pytest.FixtureRequest) -> None:
     comparison.run_random_calls(random.Random(f"{SEED} {request.node.name}"), 2, (0, 1, 20, 300))
@@ -132,8 +132,8 @@ def test_long_random_sequences_match_locmem_cache(
     comparison.run_random_calls(rng, 1, (20, 1_001, 10_001, BATCH_KEYS_MAX))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("address", ["pycluster"], indirect=True)
-@pytest.mark.sample(cases=1)
 @pytest.mark.parametrize("is_async", [False, True])
 def test_largest_batches_and_values_match_locmem_cache(comparison: Comparison, is_async: bool) -> None:
     large = random.Random(SEED).randbytes(VALUE_BYTES_MAX)

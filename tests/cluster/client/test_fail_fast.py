@@ -58,7 +58,6 @@ async def send(client: Any, request: Any, is_batch: bool) -> Any:
     return (await client.run_each([request], BUDGET))[0] if is_batch else await client.run(request, BUDGET)
 
 
-@pytest.mark.sample(cases=2)
 @slow
 @pytest.mark.parametrize("is_batch", [False, True])
 def test_progressing_transfers_outlast_the_limit(shell: str, is_batch: bool) -> None:

@@ -244,6 +244,7 @@ def _work(cache: Cache, near: NearCache, number: int) -> bool:
     return bool(value == [number % 3])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fork", FORKS)
 def test_caches_created_before_a_fork_work_in_parent_and_children(fork, address: tuple[str, int]) -> None:
     def work() -> None:

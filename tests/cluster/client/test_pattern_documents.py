@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 from starlette.testclient import TestClient
-from support.sampling import rotating
 from support.type_checkers import CHECKOUT
 
 from pycluster.supervisor import LocalCluster
@@ -72,7 +71,7 @@ def test_pattern_example_runs(
         assert names["database"].execute("SELECT * FROM users").fetchall() == [("user:7", "Barbara")]
 
 
-@rotating
+@pytest.mark.extended
 def test_fastapi_example_caches_invalidates_and_rate_limits(scripted: tuple[str, int]) -> None:
     [example] = examples("fastapi.md")
     names = run(example, {7000: scripted[1]})
@@ -107,6 +106,7 @@ assert SessionStore(session.session_key)["user"] == "Ada"
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("backend", ["pycluster", "django"])
 def test_django_example_caches_pages_and_sessions(
     ports: dict[int, int], tmp_path: Path, backend: str
@@ -131,6 +131,7 @@ with start_worker(app, perform_ping_check=False, pool="threads", shutdown_timeou
 """
 
 
+@pytest.mark.extended
 def test_celery_example_runs_a_task(ports: dict[int, int], tmp_path: Path) -> None:
     tasks = "\n".join(examples("celery.md"))
     (tmp_path / "tasks.py").write_text(with_ports(tasks, ports))
@@ -158,6 +159,7 @@ def test_pytest_fixture_example_passes(tmp_path: Path) -> None:
     assert "3 passed" in run_python(tmp_path, "-m", "pytest", "-p", "no:pytest_redis", "--strict-config")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("number", range(1, len(examples("testing.md"))))
 def test_local_server_and_cluster_examples_run(number: int) -> None:
     run(examples("testing.md")[number], {})

@@ -143,6 +143,7 @@ def test_patterns_stay_correct_while_primaries_are_killed(local_cluster: LocalCl
     assert len(set(work.tokens)) == len(work.tokens)
 
 
+@pytest.mark.extended
 def test_patterns_stay_correct_during_pycluster_slot_migration(local_cluster: LocalCluster) -> None:
     command_line = CommandLine(local_cluster.directory)
     with Cluster(*local_cluster.address) as cluster, NearCache(cluster, hot_reads=0, bound=0.5) as near:

@@ -17,6 +17,7 @@ def cache_cluster() -> Iterator[LocalCluster]:
         yield running
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("page", ["guides/semantic-caching.md", "reference/client-search.md"])
 def test_examples_of_a_page_run_in_order(page: str, cache_cluster: LocalCluster) -> None:
     cluster = cache_cluster

@@ -126,6 +126,7 @@ async def run_actions(todo: list[tuple[str, int]]) -> None:
         tasks.cancel_scope.cancel()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @settings(max_examples=40)
 @given(todo=actions)

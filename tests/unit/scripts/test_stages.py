@@ -12,12 +12,21 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 TOOLS = "build/requirements.txt"
 PROJECT = ".[dev]"
-SECOND_TIER = "cargo-fmt clippy fuzz-check docs mypy cargo-test pytest"
+SECOND_TIER = "cargo-fmt clippy fuzz-check docs mypy released cargo-test pytest"
 
 
 @pytest.fixture(autouse=True)
-def _fake_tools(builder: Callable[..., None]) -> None:
+def _fake_tools(builder: Callable[..., None], checkout: Path, archive: Path) -> None:
     builder("")
+    (checkout / "CHANGELOG.md").write_text("## 0.3.0 (unreleased)\n## 0.2.0 (b2)\n## 0.1.0 (a1)\n")
+    for commit in ("a1", "b2"):
+        (archive / commit).mkdir(parents=True)
+        (archive / commit / "surface.json").touch()
+
+
+@pytest.fixture
+def archive(checkout: Path) -> Path:
+    return checkout.parent / "shared" / "released"
 
 
 def _installs(checkout: Path) -> list[str]:
@@ -75,6 +84,48 @@ def test_options_select_tier_and_stages(run: Run, args: str, tier: str, expected
 def test_every_stage_is_in_a_tier(run: Run) -> None:
     output = run("test").stderr + run("test", "--tier", "2").stderr
     assert set(re.findall(r"(\S+) +\d+ s  ok", output)) == set(run("test", "--list").stdout.split())
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_each_check_runs_in_one_part_and_the_tests_run_in_every_part(run: Run, count: int) -> None:
+    stages = []
+    for part in range(1, count + 1):
+        result = run("test", "--all", "--part", f"{part}/{count}")
+        assert f"--part={part}/{count} " in result.stdout
+        assert f"shard-tests', '{part}', '{count}']" in result.stdout
+        stages += re.findall(r"(\S+) +\d+ s  ok", result.stderr)
+    expected = [*run("test", "--list").stdout.split(), *["cargo-test", "pytest"] * (count - 1)]
+    assert sorted(stages) == sorted(expected)
+
+
+@pytest.mark.parametrize(
+    "args", ["--part", "--part 0/2", "--part 3/2", "--part 1", "--seed", "--seed -1", "--seed x"]
+)
+def test_invalid_part_or_seed_is_rejected(run: Run, args: str) -> None:
+    result = run("test", *args.split())
+    assert result.returncode == 2
+    assert result.stderr.startswith(f"pycluster: {args.split()[0]} must be ")
+
+
+def test_seed_reaches_the_tests_of_both_languages(run: Run, program: Callable[..., Path]) -> None:
+    program("cargo", 'echo "seeds: $PROPTEST_RNG_SEED $PYCLUSTER_TEST_SEED"')
+    output = run("test", "--seed", "77", "--only", "cargo-test,pytest").stdout
+    assert "seeds: 77 77" in output
+    assert "--hypothesis-seed=77 " in output
+
+
+@pytest.mark.parametrize(("args", "commits"), [("", ["b2"]), ("--all", ["a1", "b2"])])
+def test_names_of_every_release_and_data_of_the_latest_or_of_all_are_checked(
+    run: Run, args: str, commits: list[str]
+) -> None:
+    surfaces, data = run("test", "--only", "released", *args.split()).stdout.split("data.py")
+    assert re.findall(r"(\w+)/surface.json", surfaces) == ["a1", "b2"]
+    assert [Path(each).name for each in data.split()] == commits
+
+
+def test_missing_archive_of_releases_is_not_reported_as_ok(run: Run) -> None:
+    result = run("test", "--only", "released", PYCLUSTER_RELEASES="elsewhere")
+    assert re.findall(r"^released +\d+ s  (.*)", result.stderr, re.MULTILINE) == ["not run"]
 
 
 def test_default_reuses_the_quick_start_build_and_reports_what_it_left_out(checkout: Path, run: Run) -> None:
