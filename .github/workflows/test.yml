@@ -1,9 +1,9 @@
-# Runs the two tiers of tests, and the tests of other Python versions, as parallel jobs.
+# Runs the gate, all parts of the complete suite, and the tests of other Python versions, as parallel jobs.
 name: Tests
 
 on:
   push:
-    branches: [main]
+    branches: ["**"]
   pull_request:
   workflow_dispatch:
 
@@ -11,37 +11,40 @@ permissions:
   contents: read
 
 concurrency:
-  group: tests-${{ github.ref }}
-  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+  group: tests-${{ github.event.pull_request.number || github.run_id }}
+  cancel-in-progress: true
 
 jobs:
-  test:
-    name: Tier ${{ matrix.tier }}
+  gate:
+    name: Gate
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    strategy:
-      fail-fast: false
-      matrix:
-        tier: [1, 2]
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: ./.github/actions/test
         with:
-          python-version: "3.11"
-      - uses: ./.github/actions/rust
-      # For Redis 8.8, PostgreSQL and Helm.
-      - if: matrix.tier == 2
-        uses: mamba-org/setup-micromamba@v2
-      # Root can install the outside programs and create network namespaces. Otherwise their tests would be skipped.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run --tier ${{ matrix.tier }}
-      - uses: actions/upload-artifact@v4
-        if: ${{ !cancelled() }}
+          name: gate
+
+  part:
+    name: Part ${{ matrix.part }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [1, 2, 3, 4, 5, 6]
+    steps:
+      - uses: actions/checkout@v4
         with:
-          name: junit-tier-${{ matrix.tier }}
-          path: build/junit.xml
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/test
+        with:
+          name: part-${{ matrix.part }}
+          options: --all --part ${{ matrix.part }}/${{ strategy.job-total }}
 
   python:
     name: Python (${{ matrix.python }})

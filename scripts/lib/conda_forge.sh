@@ -7,6 +7,7 @@ ensure_test_programs() {
     ensure_postgres
     ensure_helm
     ensure_compose
+    ensure_actionlint
 }
 
 # For tests that compare with Redis 8.8. Set PYCLUSTER_REDIS_88 to use an existing installation.
@@ -27,6 +28,11 @@ ensure_helm() {
 # For the validation of deploy/compose.
 ensure_compose() {
     ensure_from_conda_forge compose docker-compose docker-compose
+}
+
+# For the validation of the GitHub workflows.
+ensure_actionlint() {
+    ensure_from_conda_forge actionlint actionlint actionlint
 }
 
 # Installs packages into a directory under build/ unless the program is already there. On failure, tests that need it are skipped.
