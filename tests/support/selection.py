@@ -60,7 +60,7 @@ def pytest_report_header(config: pytest.Config) -> str:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Avoid importing the files that have no test in the chosen tier."""
-    if (tier := config.option.tier) == "both" or collection_path == TESTS:
+    if (tier := config.option.tier) == "both" or TESTS not in collection_path.parents:
         return None
     return None if tier in tiers_in(str(collection_path.relative_to(TESTS))) else True
 
