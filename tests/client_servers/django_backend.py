@@ -2,17 +2,15 @@
 
 from collections.abc import Iterator
 
-import django
 import pytest
-from django.conf import settings
+from support.django_settings import configure_django
 
 from pycluster.client.patterns.django import ClusterCache
 
 BACKEND = "pycluster.client.patterns.django.ClusterCache"
 PICKLE = {"OPTIONS": {"serializer": "pickle"}}
 
-settings.configure(USE_TZ=True, ALLOWED_HOSTS=["testserver"])
-django.setup()
+configure_django()
 
 
 @pytest.fixture

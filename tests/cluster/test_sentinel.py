@@ -6,14 +6,13 @@ from collections.abc import Iterator
 from functools import partial
 from urllib.parse import urlsplit
 
-import django
 import pytest
 import redis
-from django.conf import settings
 from django_redis.cache import RedisCache  # type: ignore[import-untyped]
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel
+from support.django_settings import configure_django
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -101,9 +100,7 @@ def test_redis_py_discovers_the_primary_before_and_after_failover(port: int) -> 
 
 @pytest.mark.extended("test_redis_py_discovers_the_primary_before_and_after_failover")
 def test_django_redis_survives_a_failover(port: int) -> None:
-    if not settings.configured:
-        settings.configure()
-        django.setup()
+    configure_django()
     options = {
         "CLIENT_CLASS": "django_redis.client.SentinelClient",
         "CONNECTION_FACTORY": "django_redis.pool.SentinelConnectionFactory",

@@ -1,14 +1,11 @@
 """django-redis and Django's own cache backend."""
 
-import django
 import pytest
-from django.conf import settings
 from django.core.cache import caches
 from django.test.utils import override_settings
+from support.django_settings import configure_django
 
-if not settings.configured:  # the tests of our own backend may have configured Django already
-    settings.configure()
-    django.setup()
+configure_django()
 
 
 @pytest.fixture(scope="module", autouse=True)

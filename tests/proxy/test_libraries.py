@@ -6,21 +6,18 @@ from contextlib import closing, contextmanager
 from typing import Any
 
 import cashews
-import django
 import flask
 import flask_caching
 import limits
 import pytest
-from django.conf import settings
 from django.core.cache.backends.memcached import PyLibMCCache, PyMemcacheCache
 from django.core.cache.backends.redis import RedisCache
 from django.utils.module_loading import import_string
 from proxy.clusters import HOST, ProxiedCluster, proxied_cluster
 from proxy.load import Step, Workload, running_workloads
+from support.django_settings import configure_django
 
-if not settings.configured:  # the tests of our own backend may have configured Django already
-    settings.configure()
-    django.setup()
+configure_django()
 
 DjangoRedisCache = import_string("django_redis.cache.RedisCache")
 

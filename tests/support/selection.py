@@ -42,7 +42,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.tier is None:
-        config.option.tier = "both" if config.option.file_or_dir else "1"
+        config.option.tier = "both" if config.getoption("file_or_dir", None) else "1"
     parse_part(config.option.part)
     config.addinivalue_line(
         "markers",

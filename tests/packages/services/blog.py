@@ -5,13 +5,12 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-import django
-from django.conf import settings
 from django.core.cache import cache
 from django.core.wsgi import get_wsgi_application
 from django.http import HttpRequest, JsonResponse
 from django.urls import path
 from django.views.decorators.cache import cache_page
+from support.django_settings import configure_django
 
 CACHES = {
     "default": {
@@ -21,9 +20,7 @@ CACHES = {
         "OPTIONS": {"serializer": "pickle", "ignore_exceptions": True},
     }
 }
-if not settings.configured:  # another test may have configured Django already
-    settings.configure(ALLOWED_HOSTS=["*"], USE_TZ=True)
-    django.setup()
+configure_django()
 
 ARTICLES = {1: "On caches"}
 
