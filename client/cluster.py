@@ -33,7 +33,8 @@ from pycluster.client.protocol.request import BroadcastRequest, Operation, Opera
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, tolerate_startup_outage
+from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget
+from pycluster.client.routing.outages import tolerate_startup_outage
 
 R = TypeVar("R")
 

@@ -25,7 +25,7 @@
     │   └── ProtocolError           the peer sent invalid RESP
     ├── UnexpectedReplyError        a reply has the wrong shape for its command
     ├── NoNodeReachableError
-    ├── DeadlineExceededError       also a TimeoutError; see ``maybe_executed``
+    ├── DeadlineExceededError       also a TimeoutError; see ``maybe_executed`` and ``is_local``
     ├── UnansweredError             ``execute`` was interrupted; the queued command may have been executed
     ├── PatternError                including LockError; see :mod:`pycluster.client.patterns.errors`
     └── PipelineError               the first error of a pipeline, with all its results
@@ -307,11 +307,24 @@ class DeadlineExceededError(ClusterError, TimeoutError):
         waited_for: A description of the step that timed out, such as "the reply".
         address: The node involved, if any.
         maybe_executed: Whether the command had been sent, and so may have been executed.
+        is_local: Whether the time was spent in this process or on a transfer that made progress. The timeout
+            then does not indicate that the node has failed.
     """
 
-    def __init__(self, waited_for: str, address: Address | None, *, maybe_executed: bool) -> None:
-        super().__init__(f"timed out waiting for {waited_for}" + (f" (node {address})" if address else ""))
-        self.waited_for, self.address, self.maybe_executed = waited_for, address, maybe_executed
+    is_local = False  # for errors that an earlier release has pickled
+
+    def __init__(
+        self, waited_for: str, address: Address | None, *, maybe_executed: bool, is_local: bool = False
+    ) -> None:
+        message = f"timed out waiting for {waited_for}" + (f" (node {address})" if address else "")
+        if waited_for == FREE_CONNECTION:
+            is_local = True
+            message += ": the connection pool is exhausted; raise pool_size_max"
+        elif is_local:
+            message += ": timeout_s was spent in this process or on a slow transfer, not on a silent node"
+        super().__init__(message)
+        self.waited_for, self.address = waited_for, address
+        self.maybe_executed, self.is_local = maybe_executed, is_local
 
 
 class UnansweredError(ClusterError):
@@ -380,6 +393,11 @@ def is_outcome_unknown(error: BaseException) -> bool:
     if isinstance(error, (DeadlineExceededError, NoAckError)):
         return error.maybe_executed
     return isinstance(error, (ConnectionLostError, ProtocolError))
+
+
+def is_local_timeout(error: object) -> bool:
+    """Return whether ``error`` is a timeout that no node has caused."""
+    return isinstance(error, DeadlineExceededError) and error.is_local
 
 
 def raise_first_error(replies: Iterable[Any]) -> Any:

@@ -115,9 +115,7 @@ class AsyncExecutor:
         """
         payload = accelerator.pack_command(request.args)
         tokens, session = self.options.tokens, None
-        if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
-            tokens.covers_overwrites and self.router.slots.loaded and request.is_overwrite()
-        ):
+        if request.needs_token(tokens.covers_overwrites and self.router.slots.loaded):
             if not self.router.slots.loaded:  # the first handshake reveals whether the server supports tokens
                 deadline_ms = now_ms() + timeout_ms
                 await self.ensure_slots_loaded(deadline_ms)
@@ -439,6 +437,8 @@ class AsyncExecutor:
                     return
                 try:
                     await self._fetch_slots(deadline_ms)
+                except DeadlineExceededError:
+                    return  # a local timeout leaves the refresh pending
                 except (NoNodeReachableError, ClosedError):
                     refresh.finish(succeeded=False, now_ms=now_ms())
                 except anyio.get_cancelled_exc_class():

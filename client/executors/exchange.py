@@ -69,12 +69,6 @@ class RoundTrip:
             trip._receive(functools.partial(_replay_recv, outcome))
         return trip
 
-    def add(self, payload: bytes, binary: bytes, position: int) -> None:
-        """Append a command before anything is sent."""
-        self._unsent = b"".join((self._unsent, payload))
-        self._binary += binary
-        self.positions.append(position)
-
     def send_some(self) -> bool:
         """Send as much as possible without blocking. Return :attr:`is_sending`."""
         if self.connection is None or self.error is not None or not self._unsent:

@@ -24,7 +24,7 @@ from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
-from pycluster.client.protocol.command_table import WRITE, Access
+from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
@@ -97,9 +97,7 @@ class Executor:
         if not self.router.slots.loaded:
             payload = accelerator.pack_command(request.args)  # report an invalid argument before connecting
             self.ensure_slots_loaded(deadline_ms)
-        if ((request.access is WRITE or request.use_token) and request.needs_token()) or (
-            tokens.covers_overwrites and request.is_overwrite()
-        ):
+        if request.needs_token(tokens.covers_overwrites):
             if request.block_ms > tokens.block_ms_max and tokens.is_usable():
                 return self._call_in_rounds(request, timeout_ms, retries_max)
             payload = accelerator.pack_command(request.args)
@@ -310,6 +308,8 @@ class Executor:
                     return
             if self.router.refresh.is_due(clock.monotonic_ms()):
                 self._fetch_slots(deadline_ms)
+        except DeadlineExceededError:
+            return  # a local timeout leaves the refresh pending
         except (NoNodeReachableError, ClosedError):
             self.router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
         finally:

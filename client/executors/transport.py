@@ -7,7 +7,7 @@ accelerator therefore has native versions of the three ``send`` methods, which d
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 from pycluster.client.address import Address
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
@@ -15,13 +15,13 @@ from pycluster.client.errors import ClosedError, ClusterError, ResponseError
 from pycluster.client.executors.exchange import Progress, RoundTrip, run_round_trips
 from pycluster.client.forks import IS_CURRENT, check_fork
 from pycluster.client.protocol import accelerator
-from pycluster.client.protocol.command_table import IDEMPOTENT
-from pycluster.client.protocol.fan_out import CHUNK_BYTES_MAX, FanOut
-from pycluster.client.protocol.request import PackedRead, Request
+from pycluster.client.protocol.fan_out import FanOut
+from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch_items import Attempt, NodeAttempt
 from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
 from pycluster.client.routing.router import Router
+from pycluster.client.routing.small_chunks import plan_small_chunk
 
 ChunkOutcome: TypeAlias = list[Any] | tuple[FanOut, TokenSession | None, list[NodeAttempt]]
 """The results, or what a retry needs: the commands, their token session, which the caller releases, and the
@@ -29,9 +29,6 @@ failed attempts.
 """
 Started: TypeAlias = Sequence[tuple[list[int], Progress]]
 """The round trips that the accelerator has left unfinished, with the positions of their commands."""
-
-FEW_REQUESTS_MAX: Final = 8
-"""Up to this number of requests, building a :class:`FanOut` costs more than it saves."""
 
 
 class Transport:
@@ -85,7 +82,8 @@ class Transport:
     def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, deadline_ms: int) -> ChunkOutcome:
         """Send as many requests as fit into a chunk, with the tokens that they need."""
         options, latest_ms = self.router.options, now_ms + self._timeout_ms
-        if type(requests) is list and len(requests) <= FEW_REQUESTS_MAX and (trips := self._plan(requests)):
+        if shares := plan_small_chunk(self.router, requests):
+            trips = [RoundTrip(address, *share) for address, share in shares.items()]
             replies: list[Any] = [None] * len(requests)
             if not (failed := self._complete(replies, trips, now_ms, deadline_ms, latest_ms)):
                 return replies
@@ -96,35 +94,6 @@ class Transport:
         session = add_tokens(fan_out, options)
         failed = self.send_all(fan_out, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms), latest_ms)
         return self._outcome(fan_out, session, failed)
-
-    def _plan(self, requests: list[Request[Any]]) -> Collection[RoundTrip]:
-        """Return the round trips for requests that need no token and no decoding, or else none."""
-        router, trips = self.router, {}
-        for position, request in enumerate(requests):
-            if type(request) is PackedRead:
-                payload, address = request.payload, router.slots.primary(request.slot)
-            elif (
-                request.access is not IDEMPOTENT
-                or request.use_token
-                or request.decode
-                or request.noscript_fallback
-                or (router.options.tokens.covers_overwrites and request.is_overwrite())
-            ):
-                return ()
-            else:
-                payload, address = accelerator.pack_command(request.args), router.address_for_request(request)
-            if (
-                address is None
-                or router.refresh.unresponsive
-                or len(payload) * len(requests) > CHUNK_BYTES_MAX
-            ):
-                return ()
-            flag = b"\1" if request.binary else b"\0"
-            if address not in trips:
-                trips[address] = RoundTrip(address, payload, flag, [position])
-            else:
-                trips[address].add(payload, flag, position)
-        return trips.values()
 
     def resume(self, request: Request[Any], progress: Progress, now_ms: int, deadline_ms: int) -> Any:
         """Complete a :meth:`send` that the accelerator has started."""

@@ -106,8 +106,10 @@ class Request(Operation[R], accelerator.RequestFields[R]):
     def display_name(self) -> str:
         return str(self.args[0])
 
-    def needs_token(self) -> bool:
+    def needs_token(self, covers_overwrites: bool = False) -> bool:
         """Return whether the command gets a token. Without a key, a retry could reach another shard."""
+        if covers_overwrites and self.is_overwrite():
+            return True
         return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
 
     def is_script(self) -> bool:

@@ -25,6 +25,7 @@ from pycluster.client.errors import (
     RedirectError,
     ResponseError,
     SlotNotCoveredError,
+    is_local_timeout,
 )
 from pycluster.client.events import Redirected, Retried
 from pycluster.client.options import ReadFrom
@@ -50,7 +51,6 @@ from pycluster.client.routing.batch_items import (
     NodeBatch,
 )
 from pycluster.client.routing.batch_tokens import add_tokens, token_positions
-from pycluster.client.routing.circuit_breaker import is_pool_exhausted
 from pycluster.client.routing.overtaking import find_overtaking, is_retried_rejection
 from pycluster.client.routing.redirects import (
     EARLY_RETRY_SPARE_MS_MIN,
@@ -84,7 +84,10 @@ class Batch:
     same node stay in order. The executor then calls :meth:`close`.
 
     Attributes:
+        deadline_ms: The time after which no retry starts. :meth:`charge` postpones it.
         retries_max: The retry limit per command, or None to use the client's setting.
+        end_ms: The latest possible ``deadline_ms`` of a fail-fast call, when the client's timeout expires.
+        charged_at_ms: The start of a fail-fast call, and later the time of the last :meth:`charge`.
         pending: The commands that have no reply yet. A command of a :class:`FanOut` is added only after its
             first attempt has failed.
         errors: The final errors of failed commands.
@@ -94,6 +97,8 @@ class Batch:
     router: Router
     deadline_ms: int
     retries_max: int | None = None
+    end_ms: int = 0
+    charged_at_ms: int = 0
     pending: list[BatchItem] = attrs.field(factory=list)
     errors: list[Exception] = attrs.field(factory=list)
     fan_out: FanOut | None = attrs.field(default=None, init=False)
@@ -117,6 +122,14 @@ class Batch:
         if attempt.error is not None:
             self.handle_error(item, attempt.error, source=attempt.node, now_ms=now_ms)
         return item
+
+    def charge(self, silent_ms: int, *, now_ms: int) -> None:
+        """Count only ``silent_ms`` of the time since the last charge against a fail-fast limit.
+
+        The rest was spent in this process, or on nodes that responded.
+        """
+        postponed_ms = min(self.deadline_ms + now_ms - self.charged_at_ms - silent_ms, self.end_ms)
+        self.deadline_ms, self.charged_at_ms = max(self.deadline_ms, postponed_ms), now_ms
 
     def close(self) -> None:
         """Return the batch's token sessions."""
@@ -464,17 +477,21 @@ class Batch:
         if item.current_primary is not None and isinstance(error, ReadOnlyError):
             # A former primary cannot answer a keyless write with MOVED.
             error = MasterDownError(f"MASTERDOWN {source} is no longer a primary")
-        if is_pool_exhausted(error) and isinstance(item.last_error, ConnectionFailedError):
-            error = item.last_error  # the retry timed out while it was connecting again
         has_tokens = item.session is not None or self._session is not None
         is_early = has_tokens and self.deadline_ms - now_ms >= EARLY_RETRY_SPARE_MS_MIN // 4
-        if isinstance(error, DeadlineExceededError) and is_early and source is not None:
+        if (
+            isinstance(error, DeadlineExceededError)
+            and not error.is_local
+            and is_early
+            and source is not None
+        ):
             # Only the attempt has timed out; see `attempt_deadline_ms`.
             failure = ConnectionLostError if error.maybe_executed else ConnectionFailedError
             error = failure(source, "the node is not responding")
             self.router.refresh.request(unresponsive=source)
         elif isinstance(error, ConnectionLostError) and error.reason == UNREACHABLE:
             self.router.refresh.request(unresponsive=source)
+        item.retry_state.deadline_ms = self.deadline_ms
         item.retry_state.retryable = item.session is not None or self._is_repeatable(item.request)
         item.retry_state.awaits_confirmation = item.session is not None or item.request.access is READ
         decision = item.retry_state.decide(error, source=source, now_ms=now_ms, rng=self.router.rng)
@@ -490,7 +507,7 @@ class Batch:
                 # The slot is unavailable for the waiting commands too.
                 for follower in self._order.take_followers(item):
                     self._fail(follower, _final_error(follower, decision.error))
-            if decision.refresh:
+            if decision.refresh and not is_local_timeout(error):
                 unresponsive = source if isinstance(error, DeadlineExceededError) else None
                 self.router.refresh.request(unresponsive=unresponsive)
             return

@@ -4,43 +4,22 @@ While a node or the entire cluster is down, every command would be retried until
 can work without the cluster therefore check the breaker first. The first caller that hits an outage trips it.
 While the breaker is open, one caller at a time probes for recovery and all other callers fail immediately.
 
-:func:`is_outage` defines an outage for every pattern. It includes a node that refuses writes, but such a node
-does not trip the breaker, because it replies at once and still serves reads.
+:mod:`~pycluster.client.routing.outages` decides which errors trip it.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Final
 
 import attrs
 
 from pycluster.client.address import Address
-from pycluster.client.errors import (
-    FREE_CONNECTION,
-    ClusterDownError,
-    ClusterError,
-    DeadlineExceededError,
-    LoadingError,
-    MasterDownError,
-    NodeError,
-    NoNodeReachableError,
-    ProtocolError,
-    RedirectError,
-    ResponseError,
-    SlotNotCoveredError,
-    TlsError,
-    TooManyRedirectsError,
-    TryAgainError,
-)
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.router import Router
 from pycluster.client.slots import hash_tag_for_slot, key_slot
 from pycluster.runtime import clock
-
-log = logging.getLogger(__name__)
 
 COOLDOWN_MS_MIN: Final = 1_000
 COOLDOWN_MS_MAX: Final = 10_000
@@ -54,7 +33,8 @@ class RetryBudget:
     """A tighter timeout and retry limit, for a caller that has a fallback if the command fails.
 
     Attributes:
-        limit_ms: Caps the wait for a silent node. A transfer that progresses has the client's full timeout.
+        limit_ms: Caps the wait for a silent node, including backoff. Waits within this process and transfers
+            that make progress have the client's full timeout.
         retries_max: Overrides the client's retry limit.
     """
 
@@ -95,7 +75,7 @@ class CircuitBreaker:
     def __init__(self, router: Router, monotonic_ms: Callable[[], int] = clock.monotonic_ms) -> None:
         self._router, self._monotonic_ms = router, monotonic_ms
         self._latency = router.options.latency
-        self._next_probe_ms: dict[Address | None, int] = {}
+        self._next_probe_ms = router.outages
         self._is_partial_outage = False  # true once a probe has shown that other nodes respond
         self._next_refusal_log_ms = 0
         self._failed_probes = 0
@@ -181,53 +161,3 @@ class CircuitBreaker:
 
     def _node_of(self, key: Argument) -> Address | None:
         return self._router.address_for_slot(key_slot(encode(key)), Access.WRITE)
-
-
-_UNAVAILABLE_ERRORS: Final = (
-    RedirectError,  # raised only if the timeout expires before the redirect can be followed
-    TooManyRedirectsError,
-    TryAgainError,
-    NodeError,
-    NoNodeReachableError,
-    SlotNotCoveredError,
-    DeadlineExceededError,
-    ClusterDownError,
-    LoadingError,
-    MasterDownError,
-)
-_WRITE_REFUSAL_CODES: Final = frozenset({"OOM", "MISCONF", "NOREPLICAS", "NOACK", "READONLY"})
-
-
-def is_outage(error: Exception) -> bool:
-    """Return whether a command failed because of the cluster's state, rather than because of the call."""
-    return is_unavailable(error) or is_write_refusal(error)
-
-
-def is_unavailable(error: Exception) -> bool:
-    """Return whether an error indicates that the cluster or a part of it serves neither reads nor writes."""
-    return isinstance(error, _UNAVAILABLE_ERRORS) or (
-        isinstance(error, ResponseError) and error.code == "BUSY"
-    )
-
-
-def is_write_refusal(error: Exception) -> bool:
-    """Return whether a node that still serves reads lacks the memory, disk or replicas for a write."""
-    return isinstance(error, ResponseError) and error.code in _WRITE_REFUSAL_CODES
-
-
-def is_pool_exhausted(error: Exception) -> bool:
-    """Return whether a command timed out waiting for a pooled connection, which does not imply an outage."""
-    return isinstance(error, DeadlineExceededError) and error.waited_for == FREE_CONNECTION
-
-
-def is_incomplete_index(error: Exception) -> bool:
-    """Return whether a search failed because its index is being built. Other commands are still served."""
-    return isinstance(error, LoadingError) and error.message.startswith("LOADING The search index ")
-
-
-def tolerate_startup_outage(error: ClusterError) -> None:
-    """Log a connection error at startup if it is only an outage, and raise any other error."""
-    causes = [cause for _, cause in error.causes] if isinstance(error, NoNodeReachableError) else [error]
-    if not all(is_outage(cause) and not isinstance(cause, (TlsError, ProtocolError)) for cause in causes):
-        raise error
-    log.warning("the cluster is unavailable at startup; continuing without it: %s", error)

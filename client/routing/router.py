@@ -19,6 +19,7 @@ from pycluster.client.errors import (
     UnexpectedReplyError,
     UnsupportedCommandError,
     UsageError,
+    is_local_timeout,
 )
 from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.protocol.blocking_commands import BLOCKING_COMMANDS, block_timeout_ms
@@ -51,6 +52,7 @@ class Router:
         options: The client's settings.
         rng: Randomness for choosing among equivalent nodes and for jitter.
         scripts: The sources of loaded scripts, by digest.
+        outages: The circuit breaker's state: when to probe each unavailable primary, or None for all nodes.
     """
 
     seeds: tuple[Address, ...]
@@ -60,6 +62,7 @@ class Router:
     commands: CommandTable = attrs.field(factory=CommandTable, init=False)
     refresh: RefreshPolicy = attrs.field(factory=RefreshPolicy, init=False)
     scripts: dict[str, Argument] = attrs.field(factory=dict, init=False)
+    outages: dict[Address | None, int] = attrs.field(factory=dict, init=False)
     # Precomputed, because every command needs it.
     reads_from_replicas: bool = attrs.field(init=False)
 
@@ -176,6 +179,12 @@ class Router:
             key = keys[0] if isinstance(keys, list) and keys else None
         return Request(args, key, access or spec.access, binary=binary)
 
+    def has_outage(self, node: Address | None) -> bool:
+        """Return whether the circuit breaker is open for the entire cluster, or for the shard of ``node``."""
+        if not self.outages or None in self.outages:
+            return bool(self.outages)
+        return node is not None and any(map(self.outages.__contains__, self.slots.shard_nodes(node)))
+
     def known_addresses(self) -> frozenset[Address]:
         """Return the addresses of all nodes in the slot table, whose connections are worth keeping.
 
@@ -195,7 +204,7 @@ class Router:
 
         This generator yields each node to send :data:`CLUSTER_SLOTS` to, and receives its reply (with strings
         as bytes) or the error. It returns once the table is loaded, and raises ``NoNodeReachableError`` if no
-        node supplied one.
+        node supplied one. If all queries ended in local timeouts, it raises the first of those instead.
         """
         causes: list[tuple[Address, Exception]] = []
         known = (*self.slots.primaries(), *self.slots.replicas())
@@ -226,6 +235,8 @@ class Router:
                     seen.add(slot_range.shard.primary)
                     remaining.append(slot_range.shard.primary)
         if best is None:
+            if causes and all(is_local_timeout(cause) for _, cause in causes):
+                raise causes[0][1]
             raise NoNodeReachableError(causes)
         if best or not self.slots.loaded:
             self.slots.replace(best)

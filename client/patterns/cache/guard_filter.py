@@ -21,7 +21,8 @@ from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.steps import Send, Steps, write_request
 from pycluster.client.protocol.resp import Argument
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, is_outage
+from pycluster.client.routing.circuit_breaker import CircuitBreaker
+from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
@@ -89,7 +90,7 @@ class GuardFilter:
                 self._has_warned = False
                 absent.update(one for one, may_exist in zip(batch, found, strict=True) if may_exist == 0)
         except ClusterError as exc:
-            if is_outage(exc):
+            if assess_failure(exc).falls_back:
                 record_failure(self._breaker, self.key, exc)
             self._warn_once(str(exc))
         return absent

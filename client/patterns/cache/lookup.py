@@ -59,7 +59,8 @@ from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import KeyReads, PackedRead, Request, packed_read
 from pycluster.client.protocol.resp import encode
-from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget, is_outage
+from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget
+from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
@@ -509,7 +510,7 @@ class Lookup:
         """
         if isinstance(error, (UsageError, AuthenticationError, NoPermissionError, PatternError)):
             raise error
-        if is_outage(error):
+        if assess_failure(error).falls_back:
             record_failure(self._breaker, key, error)
         else:
             log.warning("bypassing the cache for %s: %s", key, error)

@@ -15,7 +15,7 @@ from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 from pycluster.client.patterns.freshness.tracker import Barrier, Feature, FreshnessTracker
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Sleep, Steps
-from pycluster.client.routing.circuit_breaker import is_outage
+from pycluster.client.routing.outages import assess_failure
 
 Done_co = TypeVar("Done_co", covariant=True)
 S = TypeVar("S")
@@ -167,6 +167,6 @@ class Database(DependencySource, Generic[Done_co]):
                 yield from self._tracker.wait_for(barrier, None, self._tracker.max_lag_ms + 1)
                 return
             except ClusterError as exc:
-                if not is_outage(exc):
+                if not assess_failure(exc).falls_back:
                     raise
             yield Sleep(OUTAGE_RETRY_MS)  # the barrier's timeout keeps running

@@ -33,7 +33,7 @@ from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.routing.circuit_breaker import is_outage
+from pycluster.client.routing.outages import assess_failure
 
 R = TypeVar("R")
 
@@ -104,7 +104,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         try:
             yield
         except ClusterError as exc:
-            if not (self._ignore_exceptions and is_outage(exc)):
+            if not (self._ignore_exceptions and assess_failure(exc).falls_back):
                 raise
 
     def _ttl_ms(self, timeout: Any) -> int | None:

@@ -52,7 +52,7 @@ from pycluster.client.patterns.values.parts import free_parts, part_keys, read_r
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import KeyReads, Request
-from pycluster.client.routing.circuit_breaker import is_outage
+from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
@@ -160,7 +160,7 @@ class PlainValues:
                     try:
                         value = yield from self.resolve(key, raw, MISSING)
                     except ClusterError as exc:
-                        if not (fail_open and is_outage(exc)):
+                        if not (fail_open and assess_failure(exc).falls_back):
                             raise
                 if value is not MISSING:
                     found[name] = value
@@ -242,7 +242,7 @@ class PlainValues:
         try:
             versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
         except ClusterError as exc:
-            if fail_open and is_outage(exc):
+            if fail_open and assess_failure(exc).falls_back:
                 yield from self._delete_outdated(list(values))
             raise
         options, access = _set_options(ttl_ms, "XX" if xx else ""), WRITE if xx else IDEMPOTENT

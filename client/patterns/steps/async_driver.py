@@ -27,7 +27,8 @@ from pycluster.client.patterns.steps.steps import (
 )
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import Request
-from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget, is_outage
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
+from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
@@ -88,7 +89,7 @@ class AsyncDriver:
             return await self.client.run(request, breaker.budget)
         except ClusterError as exc:
             record_failure(breaker, key, exc)
-            if not is_outage(exc):
+            if not assess_failure(exc).falls_back:
                 raise
             return None
 

@@ -14,14 +14,8 @@ from pycluster.client.errors import ClusterDownError, ClusterError, UsageError
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
-from pycluster.client.routing.circuit_breaker import (
-    CircuitBreaker,
-    is_incomplete_index,
-    is_outage,
-    is_pool_exhausted,
-    is_unavailable,
-    is_write_refusal,
-)
+from pycluster.client.routing.circuit_breaker import CircuitBreaker
+from pycluster.client.routing.outages import assess_failure
 
 log: Final = logging.getLogger(__name__)
 
@@ -46,7 +40,7 @@ def is_available(breaker: CircuitBreaker, key: Argument) -> Steps[bool]:
         yield Send(read_request("EXISTS", key), breaker.probe_budget)
         available = True
     except ClusterError as exc:
-        available = not is_unavailable(exc)
+        available = not assess_failure(exc).opens_breaker
     finally:
         breaker.record_probe(probe, succeeded=available)
     if available:
@@ -58,13 +52,11 @@ def record_failure(
     breaker: CircuitBreaker, key: Argument, error: ClusterError, is_partial: bool = False
 ) -> None:
     """Log ``error`` if it indicates an outage, and trip the circuit breaker if reads fail too."""
-    if is_write_refusal(error):
-        if breaker.should_log_refusal():
-            log.warning("the cluster refuses writes to %s: %s", key, error)
-    elif is_incomplete_index(error):
-        if breaker.should_log_refusal():
-            log.warning("cannot search for %s: %s", key, error)
-    elif is_unavailable(error) and not is_pool_exhausted(error) and _SKIPPED not in error.args:
+    verdict = assess_failure(error)
+    if not verdict.opens_breaker:
+        if verdict.falls_back and breaker.should_log_refusal():
+            log.warning("a command for %s has failed, although its shard is available: %s", key, error)
+    elif _SKIPPED not in error.args:
         is_new = breaker.trip(key, error._failed_slot, is_partial=is_partial)
         if is_new:
             log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
@@ -118,7 +110,7 @@ class OutagePolicy:
             try:
                 return (yield from self.run_fail_fast(key, steps))
             except ClusterError as exc:
-                if not is_outage(exc):
+                if not assess_failure(exc).falls_back:
                     raise
         steps.close()
         return fallback(self.mode == "allow")

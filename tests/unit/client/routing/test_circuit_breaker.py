@@ -24,9 +24,8 @@ from pycluster.client.routing.circuit_breaker import (
     COOLDOWN_MS_MIN,
     CircuitBreaker,
     Probe,
-    is_outage,
-    tolerate_startup_outage,
 )
+from pycluster.client.routing.outages import Verdict, assess_failure, tolerate_startup_outage
 from pycluster.client.routing.router import Router
 from pycluster.client.routing.slot_cache import Shard, SlotRange
 
@@ -151,3 +150,19 @@ def test_node_that_is_busy_with_a_script_opens_the_breaker() -> None:
     assert not breaker.is_open
     record_failure(breaker, LOW, error_from_reply("BUSY Valkey is busy running a script."))
     assert breaker.check(LOW) is False
+
+
+def is_outage(error: Exception) -> bool:
+    return assess_failure(error).falls_back
+
+
+@pytest.mark.parametrize("is_admission", [False, True])
+def test_local_timeout_opens_no_breaker_and_admits_nobody(is_admission: bool) -> None:
+    pool = DeadlineExceededError(FREE_CONNECTION, ONE, maybe_executed=False)
+    stalled = DeadlineExceededError("the reply", ONE, maybe_executed=True, is_local=True)
+    silent = DeadlineExceededError("the reply", ONE, maybe_executed=True)
+    assert [assess_failure(error, is_admission=is_admission) for error in (pool, stalled, silent)] == [
+        *[Verdict(opens_breaker=False, falls_back=not is_admission)] * 2,
+        Verdict(opens_breaker=True, falls_back=True),
+    ]
+    assert "pool_size_max" in str(pool)
