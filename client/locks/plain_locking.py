@@ -5,11 +5,11 @@ use redis-py and programs that use this library.
 from __future__ import annotations
 
 import re
-import threading
 from types import SimpleNamespace
 from typing import Any, Final, Literal, Protocol
 
 from pycluster.client.commands.scripts import script_request
+from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import LockError, LockLostError
 from pycluster.client.forks import fork_generation
 from pycluster.client.protocol.command_table import Access
@@ -131,7 +131,7 @@ class PlainLocking:
         self.name, self.timeout, self.sleep = name, timeout, sleep
         self.blocking, self.blocking_timeout = blocking, blocking_timeout
         self.raise_on_release_error = raise_on_release_error
-        self.local: Any = threading.local() if thread_local else SimpleNamespace()
+        self.local: Any = ThreadLocal() if thread_local else SimpleNamespace()
 
     @property
     def _token(self) -> bytes | None:

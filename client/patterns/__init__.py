@@ -41,6 +41,7 @@ from pycluster.client.patterns.spreading.async_spread_keys import AsyncSpreadKey
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.patterns.spreading.ring_client import RingClient
 from pycluster.client.patterns.spreading.spread_keys import SpreadKeys
+from pycluster.client.patterns.steps.dropped import dropped_invalidations
 from pycluster.client.patterns.values.serializers import JSON, MSGPACK, PICKLE, Serializer
 from pycluster.client.patterns.writing import journal
 from pycluster.client.patterns.writing.async_changes import AsyncChanges
@@ -102,6 +103,7 @@ __all__ = [
     "WriteBehind",
     "WriteBehindError",
     "WriteThrough",
+    "dropped_invalidations",
 ]
 
 # Pickles refer to classes by module path, so the module paths of earlier versions must stay importable.

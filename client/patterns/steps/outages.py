@@ -11,6 +11,7 @@ import attrs
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterDownError, ClusterError, UsageError
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
@@ -98,21 +99,27 @@ class OutagePolicy:
             raise UsageError(f"invalid outage {mode!r}; expected one of {', '.join(get_args(InOutage))}")
         return cls(client.breaker, mode)
 
-    def run_with_fallback(self, key: str, steps: Steps[R], fallback: Callable[[bool], R]) -> Steps[R]:
+    def run_with_fallback(
+        self, key: str, steps: Steps[R], fallback: Callable[[bool], R], invalidations: int = 0
+    ) -> Steps[R]:
         """Run ``steps`` for ``key``. During an outage, return ``fallback(allowed)``.
 
-        Pass an empty ``key`` for a batch that spans shards.
+        Pass an empty ``key`` for a batch that spans shards. ``invalidations`` is the number of deletions and
+        invalidations that the fallback drops.
         In "raise" mode, this waits as long as any other command, because a failover may complete in time.
         """
         if self.mode == "raise":
             return (yield from steps)
+        cause = _SKIPPED
         if not self.breaker.is_open or not key or (yield from is_available(self.breaker, key)):
             try:
                 return (yield from self.run_fail_fast(key, steps))
             except ClusterError as exc:
                 if not assess_failure(exc).falls_back:
                     raise
+                cause = str(exc)
         steps.close()
+        record_dropped(invalidations, cause)
         return fallback(self.mode == "allow")
 
     def run_fail_fast(self, key: str, steps: Steps[R]) -> Steps[R]:

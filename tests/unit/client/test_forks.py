@@ -15,6 +15,7 @@ from pycluster.client.patterns.steps.jitter import random_fraction
 
 RESET_LOCKS = {
     "connections/wakeup.py",  # belongs to one waiting thread
+    "connections/gevent_support.py",  # likewise
     "forks.py",
     "patterns/database/installation.py",
     "patterns/django/clients.py",
@@ -23,6 +24,7 @@ RESET_LOCKS = {
     "patterns/near/store.py",
     "patterns/near/tracking.py",
     "patterns/steps/blocking_driver.py",
+    "patterns/steps/dropped.py",
     "patterns/steps/renewer.py",
 }
 """The files whose locks a forked child replaces or never uses."""
