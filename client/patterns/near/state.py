@@ -21,6 +21,7 @@ from pycluster.client.patterns.near.hot_keys import HOT_READS_PER_S_DEFAULT, WIN
 from pycluster.client.patterns.near.store import BYTES_MAX_DEFAULT, MISSING, NearEntry, NearStore
 from pycluster.client.patterns.near.tracking import Command, TrackingConnection
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
+from pycluster.client.patterns.steps.keys import canonical_key
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -129,7 +130,7 @@ class NearState:
 
     def is_hot(self, key: str) -> bool:
         """Count a read that went to a server, and return whether the key should be cached locally."""
-        now_ms = clock.monotonic_ms()
+        key, now_ms = canonical_key(key), clock.monotonic_ms()
         if self._queries_candidates and self._hot.is_candidate(key):
             self._link_for(self._cluster, key)  # its heartbeats report whether the key is hot
         # Local reads are not counted, so a hot key has no recent count when its copy expires.
@@ -195,8 +196,13 @@ class NearState:
             try:
                 node = client._executor.router.node_for(key, None)  # `primary_of` can block
                 link, retry_ms = self._links.get(node), clock.monotonic_ms() - RECONNECT_DELAY_MS
-                if link is None or (link.closed_at_ms is not None and link.closed_at_ms <= retry_ms):
-                    link = TrackingConnection(node, client.options, self._store, self._hot, self._bound_ms)
+                if link is None or link.is_closed_since(retry_ms):
+                    link = TrackingConnection(
+                        self, node, client.options, self._store, self._hot, self._bound_ms
+                    )
+                    self._links = {
+                        at: one for at, one in self._links.items() if not one.is_closed_since(retry_ms)
+                    }
                     self._links[node] = link
             except (ClusterError, OSError, RuntimeError) as exc:  # no primary, descriptor or thread
                 log.info("not caching %s locally: %s", key, exc)

@@ -10,6 +10,8 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
+from pycluster.client.patterns.steps.keys import canonical_key
+from pycluster.client.protocol.resp import Argument
 from pycluster.runtime import clock
 
 MISSING: Final = object()
@@ -49,6 +51,8 @@ class NearEntry:
 class NearStore:
     """A bounded, thread-safe table of local copies with lock-free reads.
 
+    Keys are stored in the form that an invalidation message has (``canonical_key``).
+
     Args:
         size_max: The maximum number of copies.
         bytes_max: The maximum total size of the copies.
@@ -80,7 +84,7 @@ class NearStore:
         """Return the value of a key, or :data:`MISSING`. The copy must match ``variant``, if given."""
         if not IS_CURRENT[0]:
             check_fork()
-        entry = self._entries.get(key)
+        entry = self._entries.get(key) or self._entries.get(canonical_key(key))
         if entry is None or read_clock() >= entry.until_ns:
             return MISSING
         if entry.variant != variant and variant is not None:
@@ -95,16 +99,16 @@ class NearStore:
 
     def is_reserved(self, key: str) -> bool:
         """Return whether an unfilled placeholder depends on ``key``."""
-        return any(not entry.until_ns for entry in list(self._by_key.get(key, ())))
+        return any(not entry.until_ns for entry in list(self._by_key.get(canonical_key(key), ())))
 
     def reserve(self, keys: Sequence[str], variant: bytes = b"") -> NearEntry:
         """Register a placeholder before reading ``keys``, so that invalidations during the read are not
         missed.
         """
         check_fork()
-        entry = NearEntry(keys, variant=variant)
+        entry = NearEntry([*map(canonical_key, keys)], variant=variant)
         with self._lock:
-            for key in keys:
+            for key in entry.keys:
                 self._by_key.setdefault(key, set()).add(entry)
         return entry
 
@@ -139,11 +143,11 @@ class NearStore:
             if self._entries.get(entry.keys[0]) is not entry:
                 self._unregister(entry)
 
-    def drop(self, keys: Iterable[str]) -> None:
+    def drop(self, keys: Iterable[Argument]) -> None:
         """Invalidate the copies that depend on any of ``keys``."""
         check_fork()
         with self._lock:
-            for key in keys:
+            for key in map(canonical_key, keys):
                 for entry in list(self._by_key.get(key, ())):
                     self._unregister(entry)
 

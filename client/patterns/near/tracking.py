@@ -6,6 +6,7 @@ import contextlib
 import logging
 import socket
 import threading
+import weakref
 from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -36,13 +37,21 @@ OnReplies: TypeAlias = Callable[[Sequence[Any]], None]
 class TrackingConnection:
     """A connection to one server. Its own thread does all I/O, so a hung server delays no other server.
 
+    The thread exits when ``owner`` is garbage.
+
     Attributes:
         closed_at_ms: When the connection failed or was closed, or None.
         reports_hot_keys: False unless the server is pycluster and the user may run ``HOTKEYS TOP``.
     """
 
     def __init__(
-        self, node: Address, options: ClientOptions, store: NearStore, hot: HotKeys, bound_ms: int
+        self,
+        owner: object,
+        node: Address,
+        options: ClientOptions,
+        store: NearStore,
+        hot: HotKeys,
+        bound_ms: int,
     ) -> None:
         self.closed_at_ms: int | None = None
         self.reports_hot_keys = True
@@ -55,6 +64,8 @@ class TrackingConnection:
         self._lock = threading.RLock()
         self._wakeup_sender, self._wakeup_receiver = socket.socketpair()
         self._wakeup_sender.setblocking(False)
+        sender = self._wakeup_sender
+        self._owner = weakref.ref(owner, lambda _: _wake(sender))
         if has_green_threads():
             self.thread: threading.Thread | GreenThread = GreenThread(self._run)
         else:
@@ -66,10 +77,13 @@ class TrackingConnection:
         with self._lock:
             if self.closed_at_ms is None and len(self._reads) < QUEUED_READS_MAX:
                 self._reads.append((commands, on_replies))
-                with contextlib.suppress(BlockingIOError):  # earlier wakeups are pending
-                    self._wakeup_sender.send(b"w")
+                _wake(self._wakeup_sender)
                 return
         on_replies(())
+
+    def is_closed_since(self, time_ms: int) -> bool:
+        """Return whether the connection failed or was closed no later than ``time_ms``."""
+        return self.closed_at_ms is not None and self.closed_at_ms <= time_ms
 
     def close(self) -> None:
         """Make the thread exit, and drop all local copies, whose invalidations may no longer arrive."""
@@ -113,7 +127,7 @@ class TrackingConnection:
             log.warning("%s sends no invalidations, so copies can be stale for up to `bound`", self._node)
         wakeup, heartbeat_ms = self._wakeup_receiver.fileno(), 0
         interests = dict.fromkeys((wakeup, connection.fileno()), READABLE)
-        while self.closed_at_ms is None:
+        while self.closed_at_ms is None and self._owner() is not None:
             if clock.monotonic_ms() >= heartbeat_ms:
                 self._heartbeat(connection)
                 heartbeat_ms = clock.monotonic_ms() + max(1, self._bound_ms // HEARTBEATS_PER_STALENESS_BOUND)
@@ -135,7 +149,7 @@ class TrackingConnection:
             if message[1] is None:
                 self._store.clear()
             else:
-                self._store.drop([encode(key).decode("utf-8", "surrogateescape") for key in message[1]])
+                self._store.drop(message[1])
 
     def _heartbeat(self, connection: Connection) -> None:
         """Check that the server responds, and query its hot keys at most once per window.
@@ -157,3 +171,8 @@ class TrackingConnection:
         if self._epoch and epoch != self._epoch:
             self._store.clear()
         self._epoch = epoch
+
+
+def _wake(sender: socket.socket) -> None:
+    with contextlib.suppress(OSError):  # earlier wakeups are pending, or the thread has exited
+        sender.send(b"w")

@@ -23,6 +23,7 @@ from pycluster.client.patterns.spreading.counts import SpreadCounts
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.jitter import random_fraction
+from pycluster.client.patterns.steps.keys import bytes_as_text
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
 from pycluster.client.protocol.command_table import Access
@@ -66,6 +67,7 @@ class _SpreadSteps:
 
     def copy_key(self, key: str, copy: int) -> str:
         """Return the key of one copy. Its hash tag spreads the copies across slots."""
+        key = bytes_as_text(key)
         tag = hashlib.blake2b(f"{copy}:{key}".encode("utf-8", "surrogateescape"), digest_size=6).hexdigest()
         return f"{{{tag}}}:{key}"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import hash_tag_for_slot, key_slot
 
 LOCK_OWNER_PREFIX: Final = "lock:"
@@ -20,6 +21,16 @@ def is_redis_py_lock_token(raw: bytes) -> bool:
 def key_text(name: bytes | str) -> str:
     """Decode a key from a reply. Encoding the result restores any invalid UTF-8."""
     return name.decode("utf-8", "surrogateescape") if isinstance(name, bytes) else str(name)
+
+
+def bytes_as_text(key: str | bytes) -> str:
+    """Prepare a caller's key for an f-string, which would otherwise tell ``b"k"`` from ``"k"``."""
+    return key_text(key) if isinstance(key, bytes) else key
+
+
+def canonical_key(key: Argument) -> str:
+    """Return a caller's key as :func:`key_text` decodes it from a reply."""
+    return key if type(key) is str and key.isascii() else key_text(encode(key))
 
 
 def same_slot_key(key: str, suffix: str) -> str:
