@@ -25,6 +25,7 @@ from pycluster.client.errors import (
     NodeError,
     ProtocolError,
     ResponseError,
+    is_local_timeout,
 )
 from pycluster.client.forks import track_forks
 from pycluster.client.protocol.command_table import Access
@@ -232,7 +233,8 @@ class SubscriberSteps:
         node = address or self._router.address_for_slot(None, Access.READ)
         opened: Any = None if node is None else (yield Connect(node))
         if not isinstance(opened, Channel):
-            self._router.refresh.request(unresponsive=node)
+            if opened is None or not is_local_timeout(opened):
+                self._router.refresh.request(unresponsive=node)
             return None
         opened.enable_push_queue()
         link = self._links[address] = _Link(opened, clock.monotonic_ms())

@@ -17,7 +17,7 @@ from typing import Any, Final
 from pycluster.client.address import Address
 from pycluster.client.commands import info
 from pycluster.client.errors import ClusterError, NoNodeReachableError, NoPermissionError, ResponseError
-from pycluster.client.patterns.spreading.missed_writes import LEASE_MS, UNREACHABLE_ERRORS
+from pycluster.client.patterns.spreading.missed_writes import LEASE_MS, UNREACHABLE_ERRORS, raise_if_local
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.resp import encode
@@ -141,6 +141,7 @@ class Membership:
             try:
                 members = self._read_record(node)
             except UNREACHABLE_ERRORS as exc:
+                raise_if_local(exc)
                 failed.append((node, exc))
                 continue
             self._report_other_ring(node, members)

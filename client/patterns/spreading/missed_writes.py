@@ -33,6 +33,7 @@ from pycluster.client.errors import (
     NoNodeReachableError,
     NoPermissionError,
     ResponseError,
+    is_local_timeout,
 )
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.patterns.spreading.stale_risks import StaleRisks
@@ -98,6 +99,7 @@ class MissedWrites:
                 for keeper in self._keepers[node]
             )
         except (*UNREACHABLE_ERRORS, NoPermissionError) as exc:
+            raise_if_local(exc)
             log.debug("cannot read the missed writes of %s: %s", nodes, exc)
             return False
 
@@ -148,6 +150,7 @@ class MissedWrites:
                     return True
                 self._delete(node, keys)
             except UNREACHABLE_ERRORS as exc:
+                raise_if_local(exc)
                 log.info("failed to delete the keys whose writes %s has missed: %s", node, exc)
                 return False
         return False
@@ -205,6 +208,7 @@ class MissedWrites:
             try:
                 replies[keeper] = self._execute_unless_down(keeper, *command)
             except UNREACHABLE_ERRORS as exc:
+                raise_if_local(exc)
                 failed.append((keeper, exc))
         if not replies:
             raise NoNodeReachableError(failed)
@@ -215,6 +219,7 @@ class MissedWrites:
         try:
             batches = self._on_keepers(node, "SRANDMEMBER", _set_name(node), DELETE_BATCH_KEYS)
         except (ClusterError, TimeoutError) as exc:
+            raise_if_local(exc)
             is_outage = isinstance(exc, UNREACHABLE_ERRORS)
             if node in self._behind or (is_outage and self._needs_seal):
                 raise
@@ -260,6 +265,12 @@ class MissedWrites:
         if self._is_down(server):
             raise ConnectionFailedError(server, "it was unreachable a moment ago")
         return self._execute(server, *command)
+
+
+def raise_if_local(error: Exception) -> None:
+    """Raise a timeout that this process has caused, which does not make a server unreachable."""
+    if is_local_timeout(error):
+        raise error
 
 
 def _set_name(node: Address) -> str:

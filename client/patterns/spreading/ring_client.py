@@ -11,7 +11,7 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ConnectionFailedError, NoNodeReachableError, UsageError
 from pycluster.client.options import Settings
 from pycluster.client.patterns.spreading.membership import Membership
-from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites
+from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites, raise_if_local
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.command_table import Access, CommandTable
@@ -171,6 +171,7 @@ class RingClient:
                     raise ConnectionFailedError(node, "it is unreachable, or may have missed writes")
                 reply = run(node, index < self._copies or self._missed.is_recorded(skipped, encode(key)))
             except UNREACHABLE_ERRORS as exc:
+                raise_if_local(exc)
                 skipped.append(node)
                 errors.append(exc)
                 continue
@@ -202,7 +203,8 @@ class RingClient:
         """Run a command on one server, and record whether the server is reachable."""
         try:
             reply = self._clients[node].execute(*command)
-        except UNREACHABLE_ERRORS:
+        except UNREACHABLE_ERRORS as exc:
+            raise_if_local(exc)
             self._down_until_ms[node] = clock.monotonic_ms() + DOWN_BACKOFF_MS
             raise
         self._down_until_ms.pop(node, None)
