@@ -155,7 +155,12 @@ class AsyncCache:
         values = ValueCodec(Codec(serializer), compress_above)
         self._driver = AsyncDriver(cluster)
         self._read_through = ReadThrough(
-            values, cluster.breaker, anyio.Event, outage=outage, **wait_limits(cluster.options)
+            values,
+            cluster.breaker,
+            anyio.Event,
+            outage=outage,
+            waiters=self._driver.waiters,
+            **wait_limits(cluster.options),
         )
         self._read_through.new_runner = functools.partial(self._driver.runner, self._read_through.budget)
         self.store = Store(prefix, values, self._read_through.flights)

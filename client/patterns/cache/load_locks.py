@@ -24,12 +24,12 @@ from pycluster.client.patterns.steps.steps import (
     Renewal,
     Send,
     SendAll,
-    Sleep,
     Steps,
     blocking_request,
     read_request,
     write_request,
 )
+from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
     Entry,
@@ -113,26 +113,13 @@ class LoadLocks:
 
     Args:
         wait_slice_s: How long one blocking command may wait for another process.
-        blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
-        random_fraction: Returns a random number in [0, 1).
+        waiters: The client's waiting callers.
         now_ms: Returns the Unix time.
     """
 
-    def __init__(
-        self,
-        wait_slice_s: float,
-        blocked_max: int,
-        random_fraction: Callable[[], float],
-        now_ms: Callable[[], int],
-    ) -> None:
-        self._wait_slice_s, self._blocked_max = wait_slice_s, blocked_max
-        self._random_fraction, self._now_ms = random_fraction, now_ms
+    def __init__(self, wait_slice_s: float, waiters: Waiters, now_ms: Callable[[], int]) -> None:
+        self._wait_slice_s, self._waiters, self._now_ms = wait_slice_s, waiters, now_ms
         self.cas = CompareAndSet()
-        self._blocked: list[LoadLock] = []
-
-    def reset_after_fork(self) -> None:
-        """Forget the parent's waiting threads in a forked child."""
-        self._blocked.clear()
 
     def new(self, key: str) -> Claim:
         """Create a load lock without storing it."""
@@ -223,22 +210,12 @@ class LoadLocks:
             result is not cached. None means that the caller should read the key again.
         """
         wake = wakeup_key(key, load_lock)
-        if len(self._blocked) >= self._blocked_max:
-            yield Sleep(round(POLL_INTERVAL_MS * (0.5 + self._random_fraction())))
-            message = yield Send(read_request("LINDEX", wake, 0))
-        else:
-            self._blocked.append(load_lock)
-            try:
-                # BLMOVE onto the same list leaves the message in place for the next waiter.
-                slice_s = min(self._wait_slice_s, max(lease_ms, POLL_INTERVAL_MS) / 1_000)
-                slice_ms = round(slice_s * 1_000)
-                message = yield Send(
-                    blocking_request(
-                        "BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, block_ms=slice_ms
-                    )
-                )
-            finally:
-                self._blocked.pop()
+        slice_s = min(self._wait_slice_s, max(lease_ms, POLL_INTERVAL_MS) / 1_000)
+        # BLMOVE onto the same list leaves the message in place for the next waiter.
+        blocking = blocking_request(
+            "BLMOVE", wake, wake, "LEFT", "RIGHT", slice_s, key=wake, block_ms=round(slice_s * 1_000)
+        )
+        message = yield from self._waiters.wait_for_change(blocking, read_request("LINDEX", wake, 0))
         if not isinstance(message, bytes):
             return None
         return parse_if_value(message) or decode_failure(message, variant)

@@ -58,6 +58,7 @@ from pycluster.client.patterns.steps.steps import (
     Steps,
     WaitForEvent,
 )
+from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
     FLAG_TYPE_CONVERTED,
@@ -72,8 +73,6 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-BLOCKED_CONNECTIONS_MAX: Final = 8
-"""Maximum number of connections that may block waiting for other processes."""
 _FLAGS_WITH_STEPS: Final = ~(FLAG_COMPRESSED | FLAG_TYPE_CONVERTED)
 _RANDOM_FRACTION_MAX: Final = 1 - 2**-53
 _SNAPSHOT: Final = TransactionState.SNAPSHOT  # an enum's attributes are slow to look up
@@ -83,16 +82,14 @@ class WaitLimits(TypedDict):
     """Limits on how callers wait for other processes."""
 
     wait_slice_s: float
-    blocked_max: int
     may_hold_connection: Callable[[], bool]
 
 
 def wait_limits(options: ClientOptions) -> WaitLimits:
-    """Derive wait limits that leave connections for other commands and stay within the command timeout."""
+    """Derive wait limits that stay within the command timeout."""
     holders.watch_pools()
     return {
         "wait_slice_s": min(1.0, options.timeout_s / 2),
-        "blocked_max": min(BLOCKED_CONNECTIONS_MAX, options.pool_size_max // 4),
         "may_hold_connection": holders.may_hold_connection,
     }
 
@@ -106,7 +103,7 @@ class ReadThrough(LoadAndStore):
         event: Creates the events that callers in this process wait on.
         outage: Whether a failed read bypasses the cache or raises its error.
         wait_slice_s: How long one blocking command may wait for another process.
-        blocked_max: How many callers may wait in a blocking command at once. Additional callers poll.
+        waiters: The client's waiting callers, by default only those of this cache.
         may_hold_connection: Returns whether the caller may hold a database connection.
         now_ms: Returns the Unix time.
         monotonic_ms: The monotonic clock.
@@ -121,7 +118,7 @@ class ReadThrough(LoadAndStore):
         *,
         outage: CacheOutage = "allow",
         wait_slice_s: float = 1.0,
-        blocked_max: int = BLOCKED_CONNECTIONS_MAX,
+        waiters: Waiters | None = None,
         may_hold_connection: Callable[[], bool] = lambda: False,
         now_ms: Callable[[], int] = clock.unix_ms,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
@@ -131,7 +128,9 @@ class ReadThrough(LoadAndStore):
         self.flights, self.counts = InFlightLoads(event), CacheCounters()
         self.shared_reads = SharedReads(event)
         self._random_fraction, self._may_hold_connection = random_share, may_hold_connection
-        self.load_locks = LoadLocks(wait_slice_s, blocked_max, random_share, now_ms)
+        self.load_locks = LoadLocks(
+            wait_slice_s, waiters or Waiters(event, monotonic_ms=monotonic_ms), now_ms
+        )
         track_forks(self)
 
     def reset_after_fork(self) -> None:
@@ -139,7 +138,6 @@ class ReadThrough(LoadAndStore):
         self.flights.forget()
         self.shared_reads.reset()
         self.grants.reset()
-        self.load_locks.reset_after_fork()
 
     def plan_first_read(self, request: CacheRequest) -> KeyRead | None:
         """Return the read with which :meth:`fetch` would start, or None if other work must precede it."""

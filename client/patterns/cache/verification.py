@@ -22,6 +22,7 @@ from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.tracker import Barrier, Feature, TransactionState
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.compare_and_set import Swap
@@ -197,7 +198,7 @@ class HitVerifier:
         try:
             yield from self._cache.load_locks.cas.swap_many([Swap(key, hit.raw)])
         except ClusterError as exc:
-            log.warning("failed to delete the stale value of %s: %s", key, exc)
+            record_dropped(1, f"failed to delete the stale value of {key}: {exc}")
         try:
             self._on_stale(StaleHit(function, key))
         except Exception:

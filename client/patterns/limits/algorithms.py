@@ -13,7 +13,7 @@ import attrs
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import RateLimitedError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
-from pycluster.client.patterns.steps.keys import same_slot_key
+from pycluster.client.patterns.steps.keys import bytes_as_text, same_slot_key
 from pycluster.client.patterns.steps.outages import AnyCluster, InOutage, OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Steps
@@ -103,10 +103,9 @@ class Limiter:
     def try_acquire(self, key: str, cost: int) -> Steps[Permit]:
         if not 0 < cost <= self.size:
             raise UsageError(f"cost must be between 1 and the limit of {self.size}, got {cost}")
-        name = f"limit:{self.name}:{key}"
-        return (
-            yield from self.outage.run_with_fallback(name, self._run_script(name, cost), self._outage_permit)
-        )
+        name = f"limit:{self.name}:{bytes_as_text(key)}"
+        steps = self._run_script(name, cost)
+        return (yield from self.outage.run_with_fallback(name, steps, self._outage_permit, is_admission=True))
 
     def _run_script(self, name: str, cost: int) -> Steps[Permit]:
         keys = [name, same_slot_key(name, ":window" if self.script is _SLIDING_WINDOW_SCRIPT else ":bucket")]

@@ -3,28 +3,24 @@
 from __future__ import annotations
 
 import logging
-import threading
-from collections.abc import AsyncIterator, Iterator
-from contextlib import (
-    AbstractAsyncContextManager,
-    AbstractContextManager,
-    asynccontextmanager,
-    contextmanager,
-)
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Final
 
 import anyio
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
+from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import fork_generation
-from pycluster.client.patterns.errors import LockLostError
+from pycluster.client.patterns.errors import LockError, LockLostError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
+from pycluster.client.patterns.steps.renewer import RENEWER, RETRIES_PER_INTERVAL
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -61,9 +57,10 @@ class Lock:
     ) -> None:
         self._driver = BlockingDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
-        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.from_mode(cluster, outage))
+        policy = OutagePolicy.from_mode(cluster, outage)
+        self._steps = LockSteps(name, ttl, wait, wait_slice_s, self._driver.waiters, policy)
         self._auto_renew = renew
-        self._blocks: dict[int, AbstractContextManager[Held]] = {}
+        self._thread = ThreadLocal()  # owns the `Held` of each block, so a renewal ends with its thread
 
     def acquire(self) -> Held:
         """Acquire the lock for ``ttl``. Raises LockTimeoutError if another caller still holds it after
@@ -77,60 +74,79 @@ class Lock:
 
     def release(self, held: Held) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
+        stop_renewal(held)
         self._driver.run(self._steps.release(held))
 
     def __enter__(self) -> Held:
-        block = self._hold()
-        held = block.__enter__()
-        self._blocks[threading.get_ident()] = block
-        return held
+        outer = self._thread.blocks = getattr(self._thread, "blocks", ())
+        held = self._acquire_for_block()
+        try:
+            self._thread.blocks = (*outer, (held, fork_generation()))
+            if self._auto_renew:
+                start_renewal(self._driver.client, self._steps, held)
+            return held
+        except BaseException:
+            self._thread.blocks = outer
+            self._release_quietly(held)
+            raise
 
     def __exit__(self, *exc_info: Any) -> None:
-        self._blocks.pop(threading.get_ident()).__exit__(*exc_info)
+        blocks: tuple[tuple[Held, int], ...] = ()
+        try:
+            blocks = getattr(self._thread, "blocks", ())
+            self._end_block(blocks)
+        except BaseException:  # a signal handler has raised, perhaps before the renewal was stopped
+            self._end_block(blocks or getattr(self._thread, "blocks", ()))
+            raise
+        if not blocks:
+            raise LockError(self._steps.name, "must be released by the thread that has entered its block")
+        held, generation = blocks[-1]
+        if generation != fork_generation():
+            return  # a forked child leaves the lock to its parent
+        if exc_info and exc_info[0] is not None:
+            self._release_quietly(held)
+        else:
+            self.release(held)
 
     def _acquire_for_block(self) -> Held:
         return self.acquire()
 
-    @contextmanager
-    def _hold(self) -> Iterator[Held]:
-        held, stop, generation = self._acquire_for_block(), threading.Event(), fork_generation()
-        renewer = threading.Thread(
-            target=self._renew_loop, args=(held, stop, generation), name="pycluster-lock", daemon=True
-        )
+    def _end_block(self, blocks: tuple[tuple[Held, int], ...]) -> None:
+        if blocks:
+            stop_renewal(blocks[-1][0])
+            self._thread.blocks = blocks[:-1]
 
-        def finish() -> None:
-            if generation == fork_generation():  # a forked child leaves the lock to its parent
-                _stop_renewer(renewer, stop)
-                self.release(held)
-
-        if self._auto_renew:
-            renewer.start()
+    def _release_quietly(self, held: Held) -> None:
+        """Release the lock without masking the exception that is being handled."""
         try:
-            yield held
-        except BaseException:
-            try:
-                finish()
-            except LockLostError as exc:
-                log.warning("%s", exc)  # do not mask the block's exception
-            raise
-        finish()
+            self.release(held)
+        except LockLostError as exc:
+            log.warning("%s", exc)
 
-    def _renew_loop(self, held: Held, stop: threading.Event, generation: int) -> None:
-        while not stop.wait(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000):
-            if generation != fork_generation():  # a greenlet survives a fork
-                return
-            try:
-                self.renew(held)
-            except LockLostError:
-                return  # the holder detects the loss on check or release
-            except ClusterError as exc:
+
+def start_renewal(cluster: Cluster[Any], steps: LockSteps, held: Held) -> None:
+    """Renew a lock in the background until it is released or lost, or until ``held`` is garbage."""
+
+    def renew(held: Held) -> None:
+        if held.until_ms - clock.monotonic_ms() > steps.ttl_ms:
+            return  # the holder has extended the lock
+        try:
+            is_held = BlockingDriver(cluster).run(steps.try_renew(held))
+        except ClusterError as exc:
+            if clock.monotonic_ms() < held.until_ms:
                 log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
+                raise
+            is_held = False
+        if not is_held and RENEWER.stop(held):  # a renewal that follows the release is not a loss
+            held.lost = True
+
+    if held.owner:
+        RENEWER.start(held, renew, max(1, steps.ttl_ms // RENEWALS_PER_TTL))
 
 
-def _stop_renewer(renewer: threading.Thread, stop: threading.Event) -> None:
-    stop.set()
-    if renewer.ident is not None:
-        renewer.join()
+def stop_renewal(held: Held) -> None:
+    """End the effect of :func:`start_renewal`, if any."""
+    RENEWER.stop(held)
 
 
 class AsyncLock:
@@ -151,7 +167,8 @@ class AsyncLock:
     ) -> None:
         self._driver = AsyncDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
-        self._steps = LockSteps(name, ttl, wait, wait_slice_s, OutagePolicy.from_mode(cluster, outage))
+        policy = OutagePolicy.from_mode(cluster, outage)
+        self._steps = LockSteps(name, ttl, wait, wait_slice_s, self._driver.waiters, policy)
         self._auto_renew = renew
         self._blocks: dict[int, AbstractAsyncContextManager[Held]] = {}
 
@@ -167,6 +184,7 @@ class AsyncLock:
 
     async def release(self, held: Held) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
+        stop_renewal(held)
         await self._driver.run(self._steps.release(held))
 
     async def __aenter__(self) -> Held:
@@ -209,16 +227,21 @@ class AsyncLock:
             raise error
 
     async def _renew_loop(self, held: Held, block: anyio.CancelScope) -> None:
+        pause_s = interval_s = self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000
+        margin_s = self._steps.ttl_ms / 1_000 - interval_s
         while not held.lost:
             # Without a successful renewal, another caller may acquire the lock as soon as it expires.
             with anyio.move_on_after((held.until_ms - clock.monotonic_ms()) / 1_000) as validity:
-                await anyio.sleep(self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000)
+                await anyio.sleep(pause_s)
                 try:
                     await self.renew(held)
+                    # A busy event loop may have read the reply late.
+                    pause_s = max(0, (held.until_ms - clock.monotonic_ms()) / 1_000 - margin_s)
                 except LockLostError:
                     held.lost = True
                 except ClusterError as exc:
                     log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
+                    pause_s = interval_s / RETRIES_PER_INTERVAL
             if validity.cancelled_caught and clock.monotonic_ms() >= held.until_ms:
                 held.lost = True
         block.cancel()

@@ -11,7 +11,6 @@ A pycluster node recognises the owner and fencing tokens, and does not evict the
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from typing import Final
 
 import attrs
@@ -22,12 +21,15 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, blocking_request, read_request
+from pycluster.client.patterns.steps.steps import SendAll, Steps, blocking_request, read_request
+from pycluster.client.patterns.steps.waiters import Ticket, Waiters
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
 FOREVER_MS: Final = 2**63
+TURN_MS: Final = 250
+"""How long after a release new callers leave the lock to the waiter that the release has woken."""
 
 # The lock's name is its key, and deleting that key releases the lock. A cached value may have the same name,
 # so the owner is also written to a second key, which becomes authoritative once other data is stored under
@@ -49,10 +51,16 @@ end
 # increase even if the previous token expired or was lost in a failover, without a permanent counter per lock.
 # A server enforces its memory limits only on a script's first write, and never on PEXPIRE. Starting with
 # PEXPIRE therefore exempts a renewal, and an acquisition with ARGV[3] set.
+# With ARGV[4] set, the caller yields to a waiter that has just popped the wakeup message. Otherwise a holder
+# that acquires the lock again at once would starve every waiter that is slower.
 _ACQUIRE_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
     + """
-if holder and holder ~= ARGV[1] then return {0, redis.call('PTTL', KEYS[aside and 2 or 1])} end
+if holder and holder ~= ARGV[1] then return {0, redis.call('PTTL', KEYS[aside and 2 or 1]), beside} end
+if not holder and ARGV[4] == '1' and redis.call('EXISTS', KEYS[4]) == 0 then
+    local turn = redis.call('PTTL', KEYS[5])
+    if turn > 0 then return {0, turn, beside} end
+end
 if ARGV[3] == '1' then redis.call('PEXPIRE', KEYS[2], ARGV[2]) end
 local token = redis.call('GET', KEYS[3])
 if not holder then
@@ -61,7 +69,8 @@ if not holder then
     redis.call('SET', KEYS[3], string.format('%.0f', token), 'PX', 86400000)
 end
 hold(ARGV[1], ARGV[2])
-return {1, string.format('%.0f', token)}
+redis.call('DEL', KEYS[5])
+return {1, string.format('%.0f', token), false}
 """,
     repeatable=True,
 )
@@ -84,10 +93,9 @@ _RELEASE_SCRIPT: Final = Script(
 if holder ~= ARGV[1] then return 0 end
 redis.call('DEL', KEYS[2])
 if not aside then redis.call('DEL', KEYS[1]) end
-if redis.call('EXISTS', KEYS[3]) == 0 then
-    redis.call('RPUSH', KEYS[3], 1)
-    redis.call('PEXPIRE', KEYS[3], ARGV[2])
-end
+if redis.call('EXISTS', KEYS[3]) == 0 then redis.call('RPUSH', KEYS[3], 1) end
+redis.call('PEXPIRE', KEYS[3], ARGV[2])
+redis.call('SET', KEYS[4], 1, 'PX', ARGV[3])
 return 1
 """
 )
@@ -129,6 +137,7 @@ class LockSteps:
         ttl: How long the lock is held without renewal.
         wait: How long to wait for the lock.
         wait_slice_s: How long one blocking command may wait.
+        waiters: The client's waiting callers.
         outage: The behaviour during an outage.
         ignores_memory_limits: Whether the lock can be acquired on a server whose memory is full.
     """
@@ -139,24 +148,33 @@ class LockSteps:
         ttl: Duration,
         wait: Duration,
         wait_slice_s: float,
+        waiters: Waiters,
         outage: OutagePolicy | None = None,
         *,
         ignores_memory_limits: bool = False,
     ) -> None:
         self.name, self._wakeup_key = name, same_slot_key(name, ":free")
         self._keys = [name, same_slot_key(name, ":held")]
-        self._fence_key = same_slot_key(name, ":fence")
+        self._fence_key, self._turn_key = same_slot_key(name, ":fence"), same_slot_key(name, ":turn")
         self.ttl_ms = to_milliseconds(ttl, "ttl")
         self._wait_ms = to_milliseconds(wait, "wait", allow_zero=True)
-        self._wait_slice_ms = round(wait_slice_s * 1_000)
+        self._wait_slice_ms, self._waiters = round(wait_slice_s * 1_000), waiters
         self._outage, self._ignores_memory_limits = outage, ignores_memory_limits
 
     def acquire(self, wait_ms: int | None = None) -> Steps[Held]:
         """Acquire the lock, waiting up to ``wait_ms`` (default: ``wait``). Raises LockTimeoutError."""
-        steps = self._acquire(self._wait_ms if wait_ms is None else wait_ms, clock.monotonic_ms)
-        if self._outage is None:
-            return (yield from steps)
-        return (yield from self._outage.run_with_fallback(self.name, steps, self._acquire_in_outage))
+        wait_ms = self._wait_ms if wait_ms is None else wait_ms
+        end_ms = clock.monotonic_ms() + wait_ms
+        with self._waiters.enqueue(self.name) as ticket:
+            yield from self._waiters.wait_for_turn(ticket, end_ms)
+            steps = self._acquire(ticket, wait_ms, end_ms)
+            if self._outage is None:
+                return (yield from steps)
+            return (
+                yield from self._outage.run_with_fallback(
+                    self.name, steps, self._acquire_in_outage, is_admission=True
+                )
+            )
 
     def _acquire_in_outage(self, allowed: bool) -> Held:
         if not allowed:
@@ -166,34 +184,41 @@ class LockSteps:
         log.info("continuing without lock %r because the cluster is unavailable", self.name)
         return Held(self.name, 0, "", FOREVER_MS)
 
-    def _acquire(self, wait_ms: int, now_ms: Callable[[], int]) -> Steps[Held]:
+    def _acquire(self, ticket: Ticket, wait_ms: int, end_ms: int) -> Steps[Held]:
         owner = LOCK_OWNER_PREFIX + clock.new_token()
-        end_ms = now_ms() + wait_ms
+        is_woken = is_overtaken = False
         while True:
-            sent_ms = now_ms()
-            acquired, detail = yield from self._try_acquire(owner)
+            ticket.heartbeat_ms = sent_ms = clock.monotonic_ms()
+            should_yield = not is_woken and sent_ms < end_ms
+            acquired, detail, holder = yield from self._try_acquire(owner, should_yield)
             if acquired:
-                return Held(self.name, int(detail), owner, sent_ms + self.ttl_ms)
-            remaining_ms = end_ms - now_ms()
-            if remaining_ms <= 0:
+                return Held(self.name, detail, owner, sent_ms + self.ttl_ms)
+            remaining_ms = end_ms - clock.monotonic_ms()
+            if remaining_ms > 0:
+                is_overtaken |= is_woken
+                # If the holder has died, the lock expires. A TTL of -1 belongs to another program's key.
+                pause_ms = min(remaining_ms, self._wait_slice_ms, detail + 1 if detail >= 0 else FOREVER_MS)
+                is_woken = yield from self._wait_for_release(holder, max(1, pause_ms), is_overtaken)
+            elif not should_yield:
                 raise LockTimeoutError(
                     self.name, f"is still held by another caller after {wait_ms / 1_000:g} s"
                 )
-            # Wait until the holder releases the lock or, if the holder died, until the lock expires.
-            expires_in_ms = (
-                detail + 1 if detail >= 0 else self._wait_slice_ms
-            )  # -1: another program's key that has no expiry
-            pause_ms = max(1, min(remaining_ms, self._wait_slice_ms, expires_in_ms))
-            yield Send(
-                blocking_request(
-                    "BLPOP", self._wakeup_key, pause_ms / 1_000, key=self._wakeup_key, block_ms=pause_ms
-                )
-            )
 
-    def _try_acquire(self, owner: str) -> Steps[tuple[int, int]]:
+    def _wait_for_release(self, holder: bytes | None, pause_ms: int, is_overtaken: bool) -> Steps[bool]:
+        """Wait until ``holder`` releases the lock. Return False on timeout."""
+        key = self._wakeup_key
+        blocking = blocking_request("BLPOP", key, pause_ms / 1_000, key=key, block_ms=pause_ms)
+        reply = yield from self._waiters.wait_for_change(
+            blocking, read_request("GET", self._keys[1]), holder, is_overtaken=is_overtaken
+        )
+        return bool(reply != holder)
+
+    def _try_acquire(self, owner: str, should_yield: bool) -> Steps[tuple[bool, int, bytes | None]]:
+        """Return whether the lock was acquired, its fencing token or else its TTL, and its other holder."""
+        keys = [*self._keys, self._fence_key, self._wakeup_key, self._turn_key]
         try:
-            acquired, detail = yield from _ACQUIRE_SCRIPT.call(
-                [*self._keys, self._fence_key], owner, self.ttl_ms, int(self._ignores_memory_limits)
+            acquired, detail, holder = yield from _ACQUIRE_SCRIPT.call(
+                keys, owner, self.ttl_ms, int(self._ignores_memory_limits), int(should_yield)
             )
         except GeneratorExit:
             raise
@@ -207,7 +232,7 @@ class LockSteps:
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
-        return int(acquired), int(detail)
+        return bool(acquired), int(detail), holder or None
 
     def remaining_ms(self) -> Steps[int]:
         """Return the remaining TTL of the current holder's lock."""
@@ -222,22 +247,26 @@ class LockSteps:
 
     def renew(self, held: Held, ttl_ms: int | None = None) -> Steps[None]:
         """Reset the lock's expiry to ``ttl_ms`` (default: ``ttl``) from now. Raises LockLostError."""
-        if not held.owner:
-            return
-        sent_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
-        renewing = _RENEW_SCRIPT.call(self._keys, held.owner, ttl_ms)
-        if not (
-            yield from renewing if self._outage is None else self._outage.run_fail_fast(self.name, renewing)
-        ):
+        if not (yield from self.try_renew(held, ttl_ms)):
             held.lost = True
         held.check()
-        held.until_ms = sent_ms + ttl_ms
+
+    def try_renew(self, held: Held, ttl_ms: int | None = None) -> Steps[bool]:
+        """Like :meth:`renew`, but return False if the lock was lost."""
+        if not held.owner:
+            return True
+        sent_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
+        steps = _RENEW_SCRIPT.call(self._keys, held.owner, ttl_ms)
+        is_held = yield from steps if self._outage is None else self._outage.run_fail_fast(self.name, steps)
+        if is_held:  # however late the reply is read, the lock has had no other holder
+            held.until_ms = sent_ms + ttl_ms
+        return bool(is_held)
 
     def release(self, held: Held) -> Steps[None]:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
         if not held.owner:
             return
-        steps = self._release_if_owner(held.owner)
+        steps: Steps[bool | None] = self._release_if_owner(held.owner)
         try:
             was_held = yield from (
                 steps
@@ -246,20 +275,16 @@ class LockSteps:
             )
         except ClusterError as exc:
             log.warning("failed to release lock %r; it stays locked until it expires: %s", self.name, exc)
-            was_held = True
-        held.lost = held.lost or not was_held
-        held.check()
+            was_held = None
+        held.lost = held.lost or was_held is False
+        if held.lost or was_held is None:  # the server's confirmation overrides the local clock
+            held.check()
 
-    def _release_in_outage(self, _: bool) -> bool:
+    def _release_in_outage(self, _: bool) -> bool | None:
         log.info("lock %r stays locked until it expires because the cluster is unavailable", self.name)
-        return True
+        return None
 
     def _release_if_owner(self, owner: str) -> Steps[bool]:
         """Delete the lock and wake one waiter if ``owner`` holds it. Return whether the lock was deleted."""
-        return bool(
-            (
-                yield from _RELEASE_SCRIPT.call(
-                    [*self._keys, self._wakeup_key], owner, self.ttl_ms, cleanup=True
-                )
-            )
-        )
+        keys, turn_ms = [*self._keys, self._wakeup_key, self._turn_key], min(TURN_MS, self.ttl_ms)
+        return bool((yield from _RELEASE_SCRIPT.call(keys, owner, self.ttl_ms, turn_ms, cleanup=True)))

@@ -10,6 +10,7 @@ import anyio
 from anyio.abc import TaskGroup
 
 from pycluster.client.async_cluster import AsyncCluster
+from pycluster.client.connections.event_loop import running_loop
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.steps.outages import is_available, record_failure
@@ -25,6 +26,7 @@ from pycluster.client.patterns.steps.steps import (
     Steps,
     WaitForEvent,
 )
+from pycluster.client.patterns.steps.waiters import Waiters, waiters_of
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import Request
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
@@ -48,7 +50,7 @@ class AsyncDriver:
     def __init__(self, client: AsyncCluster[Any]) -> None:
         if not isinstance(client, AsyncCluster):
             raise UsageError(f"expected an AsyncCluster, got {type(client).__name__}")
-        self.client = client
+        self.client, self.waiters = client, waiters_of(client, lambda: Waiters(anyio.Event, running_loop))
         self._tasks: TaskGroup | None = None
 
     async def run(
@@ -113,8 +115,7 @@ class AsyncDriver:
         if isinstance(step, WaitForEvent):
             with anyio.move_on_after(step.timeout_ms / 1_000):
                 await step.event.wait()
-                return True
-            return False
+            return step.event.is_set()  # after a stall of the loop, the timeout may be handled first
         if isinstance(step, Sleep):
             return await anyio.sleep(step.duration_ms / 1_000)
         assert isinstance(step, RunInBackground)

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
 from pycluster.client.cluster import Cluster
+from pycluster.client.connections.gevent_support import ThreadEvent, has_green_threads
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.steps.outages import is_available, record_failure
@@ -24,6 +25,7 @@ from pycluster.client.patterns.steps.steps import (
     Steps,
     WaitForEvent,
 )
+from pycluster.client.patterns.steps.waiters import Waiters, waiters_of
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import Request
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
@@ -46,11 +48,12 @@ class BlockingDriver:
     def __init__(self, client: Cluster[Any]) -> None:
         if not isinstance(client, Cluster):
             raise UsageError(f"expected a Cluster, got {type(client).__name__}")
-        self.client = client
+        self.client, self.waiters = client, waiters_of(client, lambda: Waiters(ThreadEvent))
         # A subclass that overrides `run` must see every command.
         self._call = client._executor.call if type(client).run is Cluster.run else None
         self._timeout_ms = client.options.timeout_ms
         self._threads: ThreadPoolExecutor | None = None
+        self._has_green_threads = False
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
 
     def run(
@@ -117,10 +120,16 @@ class BlockingDriver:
             renewal = step.renewal
             if renewal is None:
                 return loader()
-            with RENEWER.keep_renewing(
-                lambda: self.run(renewal.steps(), hurry=hurry), renewal.interval_ms, renewal.first_ms
-            ):
+            try:
+                RENEWER.start(
+                    step,
+                    lambda _: self.run(renewal.steps(), hurry=hurry),
+                    renewal.interval_ms,
+                    renewal.first_ms,
+                )
                 return loader()
+            finally:
+                RENEWER.stop(step)
         if isinstance(step, WaitForEvent):
             return step.event.wait(step.timeout_ms / 1_000)
         if isinstance(step, Sleep):
@@ -133,13 +142,14 @@ class BlockingDriver:
     def open(self) -> None:
         """Start the background thread pool."""
         track_forks(self)
-        self._threads = _new_thread_pool()
+        self._threads = ThreadPoolExecutor(BACKGROUND_THREADS, thread_name_prefix="pycluster-cache")
+        self._has_green_threads = has_green_threads()
 
     def reset_after_fork(self) -> None:
         """Replace the thread pool, whose threads, jobs and locks belong to the parent."""
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
         if self._threads is not None:
-            self._threads = _new_thread_pool()
+            self.open()
 
     def close(self) -> None:
         """Wait for running background jobs, and cancel those that have not started."""
@@ -152,6 +162,8 @@ class BlockingDriver:
         self, step: RunInBackground, loader: Callable[[], Any] | None, hurry: RetryBudget | None
     ) -> bool:
         check_fork()
+        if self._threads is not None and self._has_green_threads != has_green_threads():
+            self.open()  # a greenlet that waits on the old pool's native queue would freeze the process
         threads, capacity = self._threads, self._capacity
         if threads is None or not capacity.acquire(blocking=False):
             return False
@@ -162,7 +174,3 @@ class BlockingDriver:
             return False
         future.add_done_callback(lambda _: capacity.release())
         return True
-
-
-def _new_thread_pool() -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(BACKGROUND_THREADS, thread_name_prefix="pycluster-cache")

@@ -100,13 +100,24 @@ class OutagePolicy:
         return cls(client.breaker, mode)
 
     def run_with_fallback(
-        self, key: str, steps: Steps[R], fallback: Callable[[bool], R], invalidations: int = 0
+        self,
+        key: str,
+        steps: Steps[R],
+        fallback: Callable[[bool], R],
+        invalidations: int = 0,
+        *,
+        is_admission: bool = False,
     ) -> Steps[R]:
         """Run ``steps`` for ``key``. During an outage, return ``fallback(allowed)``.
 
-        Pass an empty ``key`` for a batch that spans shards. ``invalidations`` is the number of deletions and
-        invalidations that the fallback drops.
         In "raise" mode, this waits as long as any other command, because a failover may complete in time.
+
+        Args:
+            key: Identifies the shard. Empty for a batch that spans shards.
+            steps: The operation.
+            fallback: Returns the result during an outage.
+            invalidations: The number of deletions and invalidations that the fallback drops.
+            is_admission: See :func:`assess_failure`.
         """
         if self.mode == "raise":
             return (yield from steps)
@@ -115,11 +126,12 @@ class OutagePolicy:
             try:
                 return (yield from self.run_fail_fast(key, steps))
             except ClusterError as exc:
-                if not assess_failure(exc).falls_back:
+                if not assess_failure(exc, is_admission=is_admission).falls_back:
                     raise
                 cause = str(exc)
         steps.close()
-        record_dropped(invalidations, cause)
+        if invalidations:
+            record_dropped(invalidations, cause)
         return fallback(self.mode == "allow")
 
     def run_fail_fast(self, key: str, steps: Steps[R]) -> Steps[R]:

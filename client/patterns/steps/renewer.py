@@ -1,105 +1,130 @@
-"""Renews the load locks of blocking callers from one background thread per process."""
+"""Renews locks and load locks in the background.
+
+One thread per process keeps the schedule. Each renewal runs in a thread of its own, so that a slow node
+delays no other lock. The threads are started with ``_thread``, because ``Thread.start`` waits for the new
+thread, which takes many GIL switches in a busy process.
+"""
 
 from __future__ import annotations
 
+import _thread
 import logging
 import threading
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import Final
+import weakref
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
 
 import attrs
 
+from pycluster.client.connections.gevent_support import ThreadEvent
 from pycluster.client.errors import ClusterError
-from pycluster.client.forks import after_fork, check_fork
+from pycluster.client.forks import after_fork, check_fork, fork_generation
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-TICK_MS: Final = 250
-IDLE_TIMEOUT_MS: Final = 10_000
-"""The thread exits after having nothing to renew for this long."""
+T = TypeVar("T")
+
+TICK_MS: Final = 100
+"""The scheduler's longest sleep. A job that is due later than this needs no wakeup."""
+IDLE_TIMEOUT_MS: Final = 1_000
+"""The scheduler exits after having nothing to renew for this long."""
+RETRIES_PER_INTERVAL: Final = 4
 
 
 @attrs.define(eq=False)
 class _Job:
-    """A periodic renewal and its next due time."""
+    """A periodic renewal. ``due_ms`` is None while it runs."""
 
-    renew: Callable[[], object]
+    owner: weakref.ref[Any]
+    renew: Callable[[Any], object]
     interval_ms: int
-    due_ms: int
+    due_ms: int | None
 
 
 class Renewer:
-    """Calls each registered function periodically until its ``with`` block exits. Thread-safe.
+    """Calls a function periodically for each registered owner. Thread-safe.
 
-    Nearly all blocks exit before the first call, so they cost only a dict entry.
+    Nearly all jobs are stopped before their first call, so they cost only a dict entry.
     """
 
     def __init__(self) -> None:
         self._reset()
 
     def _reset(self) -> None:
-        """Reset the state. Also called in a forked child, where neither the thread nor its callers exist."""
-        self._jobs: dict[object, _Job] = {}
-        self._lock = threading.Lock()
-        self._thread: threading.Thread | None = None
+        """Reset the state. Also called in a forked child, which leaves all renewals to its parent."""
+        self._jobs: dict[weakref.ref[Any], _Job] = {}
+        self._lock = threading.Lock()  # held by the scheduler, and never waited for
+        self._wakeup = ThreadEvent()
 
-    @contextmanager
-    def keep_renewing(
-        self, renew: Callable[[], object], interval_ms: int, first_ms: int | None = None
-    ) -> Iterator[None]:
-        """Call ``renew`` every ``interval_ms`` until the block exits, and log its errors.
+    def start(
+        self, owner: T, renew: Callable[[T], object], interval_ms: int, first_ms: int | None = None
+    ) -> None:
+        """Call ``renew(owner)`` every ``interval_ms``, until :meth:`stop` or until ``owner`` is garbage.
 
-        If ``first_ms`` is given, the first call happens after that delay instead.
+        ``renew`` must not refer to ``owner``. After a ClusterError, it is called again sooner. If
+        ``first_ms`` is given, the first call happens after that delay.
         """
         check_fork()
-        handle = object()
-        self._jobs[handle] = _Job(renew, interval_ms, clock.monotonic_ms() + (first_ms or interval_ms))
-        try:
-            if self._thread is None:
-                self._start()
-            yield
-        finally:
-            self._jobs.pop(handle, None)
+        reference, delay_ms = weakref.ref(owner), first_ms or interval_ms
+        self._jobs[reference] = _Job(reference, renew, interval_ms, clock.monotonic_ms() + delay_ms)
+        if not self._lock.locked():
+            _thread.start_new_thread(self._run, (self._lock, fork_generation()))
+        elif delay_ms < TICK_MS:
+            self._wakeup.set()
 
-    def _start(self) -> None:
-        with self._lock:
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._run, name="pycluster-renewals", daemon=True)
-                self._thread.start()
+    def stop(self, owner: object) -> bool:
+        """Start no further renewal for ``owner``. Return whether it was being renewed."""
+        return self._jobs.pop(weakref.ref(owner), None) is not None
 
-    def _run(self) -> None:
-        idle_ms = 0
-        while True:
-            # Poll instead of using an event: most blocks exit before a renewal is due and would pay for the
-            # wakeup.
-            time.sleep(TICK_MS / 1_000)
-            self._renew_due()
-            idle_ms = 0 if self._jobs else idle_ms + TICK_MS
-            if idle_ms >= IDLE_TIMEOUT_MS and self._try_exit():
+    def _run(self, lock: threading.Lock, generation: int) -> None:
+        while lock.acquire(blocking=False):
+            try:
+                self._schedule(generation)
+            finally:
+                lock.release()
+            # A caller either finds the lock free and starts a thread, or has added its job before this check.
+            if not self._jobs or generation != fork_generation():
                 return
 
-    def _try_exit(self) -> bool:
-        with self._lock:
-            # Clear `_thread` first, so that a new caller either starts a new thread or is seen by the current
-            # thread.
-            thread, self._thread = self._thread, None
-            if self._jobs:
-                self._thread = thread
-            return self._thread is None
+    def _schedule(self, generation: int) -> None:
+        idle_ms = 0
+        while idle_ms < IDLE_TIMEOUT_MS and generation == fork_generation():  # a greenlet survives a fork
+            self._wakeup.clear()
+            next_ms = self._start_due_jobs()
+            self._wakeup.wait((next_ms - clock.monotonic_ms()) / 1_000)
+            idle_ms = 0 if self._jobs else idle_ms + TICK_MS
 
-    def _renew_due(self) -> None:
+    def _start_due_jobs(self) -> int:
+        """Return the time at which to call this method again."""
+        now_ms = clock.monotonic_ms()
+        next_ms = now_ms + TICK_MS
+        for job in self._jobs.copy().values():
+            if job.owner() is None:
+                self._jobs.pop(job.owner, None)
+            elif job.due_ms is not None and job.due_ms > now_ms:
+                next_ms = min(next_ms, job.due_ms)
+            elif job.due_ms is not None:
+                job.due_ms = None
+                try:
+                    _thread.start_new_thread(self._renew, (job,))
+                except RuntimeError:  # the process cannot start more threads
+                    self._renew(job)
+        return next_ms
+
+    def _renew(self, job: _Job) -> None:
         check_fork()
-        for handle, job in list(self._jobs.items()):
-            if job.due_ms > clock.monotonic_ms() or handle not in self._jobs:
-                continue
-            try:
-                job.renew()
-            except ClusterError as exc:
-                log.info("failed to renew a load lock, will retry: %s", exc)
-            job.due_ms = clock.monotonic_ms() + job.interval_ms
+        started_ms, delay_ms = clock.monotonic_ms(), job.interval_ms
+        try:
+            if (owner := job.owner()) is not None and self._jobs.get(job.owner) is job:
+                job.renew(owner)
+        except ClusterError as exc:
+            log.info("failed to renew a lock, will retry: %s", exc)
+            delay_ms //= RETRIES_PER_INTERVAL
+        finally:
+            job.due_ms = started_ms + max(1, delay_ms)
+            if job.due_ms < clock.monotonic_ms() + TICK_MS:
+                self._wakeup.set()
 
 
 RENEWER: Final = Renewer()

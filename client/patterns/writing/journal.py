@@ -30,6 +30,7 @@ from pycluster.client.patterns.steps.steps import (
     read_request,
     write_request,
 )
+from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.patterns.values.serializers import Codec
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
@@ -109,7 +110,14 @@ class Journal:
     """
 
     def __init__(
-        self, key: str, codec: Codec, batch: int, interval: Duration, pending_max: int, prefix: str = ""
+        self,
+        key: str,
+        codec: Codec,
+        waiters: Waiters,
+        batch: int,
+        interval: Duration,
+        pending_max: int,
+        prefix: str = "",
     ) -> None:
         if batch < 1 or pending_max < 1:
             raise UsageError("batch and pending_max must be at least 1")
@@ -121,7 +129,9 @@ class Journal:
         self._batch_size, self._pending_max = batch, pending_max
         self._interval_ms = to_milliseconds(interval, "interval", allow_zero=True)
         # Only the writer can shrink a journal that has filled the memory.
-        self._writer_lock = LockSteps(key + ":writer", LOCK_TTL_S, 1.0, 0.5, ignores_memory_limits=True)
+        self._writer_lock = LockSteps(
+            key + ":writer", LOCK_TTL_S, 1.0, 0.5, waiters, ignores_memory_limits=True
+        )
         self._pending = 0
         self._exit_at_ms: int | None = None
         self._has_exited = False

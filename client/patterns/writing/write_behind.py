@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, Self
 
@@ -57,11 +58,19 @@ class WriteBehind:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
         self._journal = Journal(
-            f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max, cache.prefix
+            f"{cache.prefix}journal:{name}",
+            codec,
+            cache._driver.waiters,
+            batch,
+            interval,
+            pending_max,
+            cache.prefix,
         )
         self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._thread: threading.Thread | None = None
         self._generation = fork_generation()
+        # The thread does not refer to this object, so it flushes and exits even if the block never does.
+        weakref.finalize(self, setattr, self._journal, "closing", True).atexit = False
 
     def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
         """Cache a value and queue it for writing.
@@ -77,14 +86,15 @@ class WriteBehind:
         self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
 
-    def _run_flush_loop(self) -> None:
-        self._cache.run(self._journal.run_flush_loop(), lambda: self._write(self._journal.batch))
-
     def __enter__(self) -> Self:
         self._generation = fork_generation()
-        self._journal.closing = False
+        cache, journal, write = self._cache, self._journal, self._write
+        journal.closing = False
         self._thread = threading.Thread(
-            target=self._run_flush_loop, name="pycluster-write-behind", daemon=True
+            target=cache.run,
+            args=(journal.run_flush_loop(), lambda: write(journal.batch)),
+            name="pycluster-write-behind",
+            daemon=True,
         )
         self._thread.start()
         return self
@@ -116,7 +126,13 @@ class AsyncWriteBehind:
         self._cache, self._write = cache, write
         codec = cache.store.values.codec
         self._journal = Journal(
-            f"{cache.prefix}journal:{name}", codec, batch, interval, pending_max, cache.prefix
+            f"{cache.prefix}journal:{name}",
+            codec,
+            cache._driver.waiters,
+            batch,
+            interval,
+            pending_max,
+            cache.prefix,
         )
         self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
         self._tasks: TaskGroup | None = None

@@ -12,6 +12,7 @@ from pycluster.client.patterns.cache.load_locks import POLL_INTERVAL_MS, wakeup_
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, SendAll, Sleep, Steps
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import LoadLock
@@ -71,7 +72,7 @@ def write_through(
         try:
             yield from _invalidate(full_key, load_lock)
         except StaleCacheError as exc:
-            log.warning("%s", exc)
+            record_dropped(1, exc)
         raise
     if not stored:
         yield from _invalidate(full_key, load_lock)

@@ -246,7 +246,7 @@ def test_delayed_cache_update_does_not_overwrite_a_newer_change(
 ) -> None:
     with Cluster(*scripted) as cluster:
         cache = Cache(cluster, prefix="late:")
-        journal = Journal("late:journal", cache.store.values.codec, 100, 1, 100)
+        journal = Journal("late:journal", cache.store.values.codec, cache._driver.waiters, 100, 1, 100)
         intake = ChangeIntake(journal, cache.store, 60_000)
         earlier, later = intake.accept("a", 1, ()), intake.accept("a", 2, ())
         cache.run(interrupted(earlier, lambda: cache.run(later)))

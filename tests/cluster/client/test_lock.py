@@ -1,6 +1,5 @@
 """Locks against real servers: mutual exclusion, increasing fencing tokens, and lost locks."""
 
-import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import anyio
@@ -33,7 +32,6 @@ def test_lock_is_exclusive_and_fencing_tokens_increase(scripted: tuple[str, int]
             list(pool.map(work, range(40)))
         assert tokens == sorted(set(tokens))
         assert not cluster.exists("one")
-    assert not [thread for thread in threading.enumerate() if thread.name == "pycluster-lock"]
 
 
 def test_acquiring_a_held_lock_times_out(scripted: tuple[str, int]) -> None:

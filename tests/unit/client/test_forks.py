@@ -81,7 +81,7 @@ CASES = {
         "from pycluster.client.patterns.steps.renewer import RENEWER",
         "lock": "RENEWER._lock",
         "while_held": FOREVER,
-        "in_child": "RENEWER.keep_renewing(print, 600_000).__enter__()",
+        "in_child": "done = threading.Event(); RENEWER.start(done, threading.Event.set, 1); done.wait()",
     },
     "background refresh": {
         "setup": "from pycluster.client import Cluster; from pycluster.client.patterns import Cache\n"

@@ -6,10 +6,12 @@ from typing import Any
 import pytest
 
 from pycluster.client.address import Address
+from pycluster.client.connections.gevent_support import ThreadEvent
 from pycluster.client.errors import ClusterError, ConnectionFailedError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.locks.locking import FOREVER_MS, Held, LockSteps
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
+from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, PROBE_BUDGET, CircuitBreaker
 from pycluster.client.routing.router import Router
 
@@ -18,7 +20,7 @@ REFUSED = ConnectionFailedError(Address("a", 1), "refused")
 
 def make_lock_steps(outage: InOutage) -> LockSteps:
     breaker = CircuitBreaker(Router((), ClientOptions(), random.Random(1)))
-    return LockSteps("a", 10, 0, 1, OutagePolicy(breaker, outage))
+    return LockSteps("a", 10, 0, 1, Waiters(ThreadEvent), OutagePolicy(breaker, outage))
 
 
 def held() -> Held:
