@@ -48,6 +48,7 @@ class ClusterError(Exception):
     """Base class of all client errors. They are picklable, so worker processes can pass them on."""
 
     _failed_slot: int | None = None  # identifies the failed shard for the circuit breaker
+    _silent_ms = 0  # the silence that caused the error, which counts against a fail-fast limit
 
     def __reduce__(self) -> tuple[Callable[..., ClusterError], tuple[Any, ...], dict[str, Any]]:
         # Default unpickling calls the class with the message only, but most subclasses take other arguments.

@@ -103,8 +103,8 @@ class Channel:
             reason = _INHERITED if self._is_inherited else exc.strerror or str(exc)
             raise ConnectionFailedError(self.address, reason) from exc
 
-    def receive(self, blocking_recv: BlockingRecv | None = None) -> None:
-        """Feed any available data to the parser. Call :meth:`next_reply` to read the replies.
+    def receive(self, blocking_recv: BlockingRecv | None = None) -> bool:
+        """Feed any available data to the parser for :meth:`next_reply`. Return whether there was any.
 
         Args:
             blocking_recv: Blocks until data or a signal arrives, or the socket's receive timeout expires.
@@ -124,7 +124,7 @@ class Channel:
             data = sock.recv(RECEIVE_BYTES, DONT_WAIT) if blocking_recv is None else blocking_recv(sock)
             self._parser.feed(data)
         except BlockingIOError:
-            return
+            return False
         except _PARSER_ERRORS as exc:
             raise self._protocol_error(exc) from exc
         except OSError as exc:
@@ -136,6 +136,7 @@ class Channel:
             raise
         if not data:
             raise ConnectionLostError(self.address, "closed by the server")
+        return True
 
     def next_reply(self, binary: bool) -> Any:
         """Return the next buffered reply, or ``resp.INCOMPLETE``. Push messages are queued if enabled, else

@@ -9,26 +9,27 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
-from pycluster.client.connect_timing import ConnectTimer
+from pycluster.client.connections import tcp
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
-from pycluster.client.connections.dialing import TIMED_OUT, Dialer, resolve, resolve_numeric
+from pycluster.client.connections.dialing import TIMED_OUT, AddressInfo, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS, extend_deadline
+from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS, UPLOAD_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
     ConnectionLostError,
     DeadlineExceededError,
     TlsError,
+    is_local_timeout,
 )
 from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.accelerator.pure.sockets import BlockingRecv
-from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
+from pycluster.client.time_limit import TimeLimit
 from pycluster.client.unix_sockets import own_address
 from pycluster.runtime import clock
 
@@ -53,7 +54,7 @@ class Connection(Channel):
             the TLS socket, if any. None unless the socket is open and in blocking mode.
     """
 
-    __slots__ = ("_blocking_recv", "_recv_timeout_ms", "raw_io")
+    __slots__ = ("_blocking_recv", "raw_io")
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
@@ -65,60 +66,86 @@ class Connection(Channel):
         tls = None if sock is self.raw_socket else sock
         self.raw_io = None if recv is None else (sock.fileno(), self._parser.has_data, tls)
         if recv is None:
-            self._recv_timeout_ms = FOREVER_MS
             sock.settimeout(0.0)
             return
-        self._recv_timeout_ms = RECV_TIMEOUT_MS
         sock.settimeout(None)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 0, RECV_TIMEOUT_MS * 1_000))
 
     @classmethod
     def open(cls, address: Address, options: ClientOptions, *, deadline_ms: int) -> Connection:
-        """Connect and perform the handshake.
-
-        :class:`~pycluster.client.connect_timing.ConnectTimer` limits the attempt.
-
-        Raises:
-            ConnectionFailedError: the node is not listening, timed out, or refused the connection.
-                AuthenticationError, LoadingError: see
-                :func:`~pycluster.client.connections.handshake.handshake_steps`.
-        """
-        dialed = options.dial_address(address)
-        timer = ConnectTimer(options.latency, options.connect_timeout_ms, deadline_ms - clock.monotonic_ms())
-        if unix_connection := cls._open_unix(address, options, timer):
-            return unix_connection
-        if timer.remaining_ms() <= 0:
-            raise ConnectionFailedError(address, TIMED_OUT)
-        connection = cls._from_socket(_connect(dialed, timer), address, options, timer)
-        # The handshake may have just revealed the node's Unix socket.
-        if unix_connection := cls._open_unix(address, options, timer):
-            connection.close()
-            return unix_connection
-        return connection
+        """Like :meth:`open_within`, with a deadline."""
+        return cls.open_within(address, options, TimeLimit.until(deadline_ms))
 
     @classmethod
-    def _open_unix(cls, address: Address, options: ClientOptions, timer: ConnectTimer) -> Connection | None:
-        """Connect over the node's Unix socket. Return None if no working Unix socket is known."""
+    def open_within(cls, address: Address, options: ClientOptions, limit: TimeLimit) -> Connection:
+        """Connect and perform the handshake.
+
+        Each round trip may take the connect timeout, but at most half of the limit, so that a silent host
+        leaves time to try another node.
+
+        Raises:
+            ConnectionFailedError: the node is not listening, was silent, or refused the connection.
+            DeadlineExceededError: the call has ended for a local reason.
+            AuthenticationError, LoadingError: see
+                :func:`~pycluster.client.connections.handshake.handshake_steps`.
+        """
+        limit = limit.for_step(min(options.connect_timeout_ms, limit.silence_ms // 2))
+        try:
+            if unix_connection := cls._open_unix(address, options, limit):
+                return unix_connection
+            dialed = options.dial_address(address)
+            address_infos = resolve_numeric(dialed) or resolve(dialed, options.latency)
+            start_ms = clock.monotonic_ms()
+            connection = cls._from_socket(_connect(dialed, address_infos, limit), address, options, limit)
+            options.latency.setup_ms = clock.monotonic_ms() - start_ms
+        except DeadlineExceededError as exc:
+            exc.maybe_executed = False
+            if exc.is_local:
+                raise
+            error = ConnectionFailedError(exc.address or address, TIMED_OUT)
+            error._silent_ms = exc._silent_ms
+            raise error from exc
+        # The handshake may have just revealed the node's Unix socket.
+        try:
+            unix_connection = cls._open_unix(address, options, limit)
+        except DeadlineExceededError:
+            return connection
+        if unix_connection is not None:
+            connection.close()
+        return unix_connection or connection
+
+    @classmethod
+    def _open_unix(cls, address: Address, options: ClientOptions, limit: TimeLimit) -> Connection | None:
+        """Connect over the node's Unix socket. Return None if no working Unix socket is known.
+
+        Raises DeadlineExceededError.
+        """
+        start_ms = clock.monotonic_ms()
         sock = options.known_sockets.connect(address)
         if sock is None:
             return None
         try:
-            return cls._from_socket(sock, address, options, timer)
-        except ClusterError:
-            options.known_sockets.forget(address)
+            connection = cls._from_socket(sock, address, options, limit)
+        except ClusterError as exc:
+            if not is_local_timeout(exc):
+                options.known_sockets.forget(address)
+            if isinstance(exc, DeadlineExceededError):
+                raise
             return None
+        options.latency.setup_ms = clock.monotonic_ms() - start_ms
+        return connection
 
     @classmethod
     def _from_socket(
-        cls, sock: socket.socket, address: Address, options: ClientOptions, timer: ConnectTimer
+        cls, sock: socket.socket, address: Address, options: ClientOptions, limit: TimeLimit
     ) -> Connection:
         """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
-                sock = _start_tls(sock, address, options.ssl_context, timer)
+                sock = _start_tls(sock, address, options.ssl_context, limit)
             connection = cls(sock, address, options)
-            connection._handshake(options, timer)
-        except (ConnectionLostError, DeadlineExceededError) as exc:
+            connection._handshake(options, limit)
+        except ConnectionLostError as exc:
             sock.close()
             raise ConnectionFailedError(address, f"handshake failed: {exc}") from exc
         except BaseException:
@@ -130,23 +157,19 @@ class Connection(Channel):
         self.raw_io = None  # another file may get the same descriptor
         super().close()
 
-    def _handshake(self, options: ClientOptions, timer: ConnectTimer) -> None:
+    def _handshake(self, options: ClientOptions, limit: TimeLimit) -> None:
         steps = handshake_steps(options, self.address, own_address(self._socket))
         commands = next(steps)
         while True:
-            self.write(b"".join(map(pack, commands)), deadline_ms=timer.deadline_ms)
-            replies = [
-                check_admitted(self.read(binary=False, deadline_ms=timer.deadline_ms), self.address)
-                for _ in commands
-            ]
-            timer.record_response(is_last=True)
+            self._write(b"".join(map(pack, commands)), 0, limit)
+            replies = [check_admitted(self._read(False, limit), self.address) for _ in commands]
             try:
                 commands = steps.send(replies)
             except StopIteration as stop:
                 self.protocol = stop.value
                 return
 
-    def call(self, payload: bytes, *, binary: bool, now_ms: int, deadline_ms: int) -> Any:
+    def call(self, payload: bytes, binary: bool, limit: TimeLimit) -> Any:
         """Send one encoded command and wait for its reply. An error reply is returned, not raised.
 
         Raises:
@@ -157,108 +180,118 @@ class Connection(Channel):
         """
         sent = self.send_some(payload)
         if sent != len(payload):
-            deadline_ms = self._write_remaining(payload, sent, deadline_ms, now_ms + self._timeout_ms)
-        if deadline_ms - now_ms >= self._recv_timeout_ms:
-            self.receive(self._blocking_recv)  # SO_RCVTIMEO expires no later than the deadline
-        if (reply := self.next_reply(binary)) is not INCOMPLETE:
-            return reply
-        return self.read(binary=binary, deadline_ms=deadline_ms, latest_ms=now_ms + self._timeout_ms)
+            self._write(payload, sent, limit)
+        if self._blocking_recv is not None:
+            self.receive(self._blocking_recv)
+            if (reply := self.next_reply(binary)) is not INCOMPLETE:
+                return reply
+        return self._read(binary, limit)
 
     def write(self, payload: bytes, *, deadline_ms: int) -> None:
         """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
-        self._write_remaining(payload, self.send_some(payload), deadline_ms, deadline_ms)
+        self._write(payload, 0, TimeLimit.until(deadline_ms))
 
-    def _write_remaining(self, payload: bytes, sent: int, deadline_ms: int, latest_ms: int) -> int:
+    def write_with_timeout(self, payload: bytes, timeout_ms: int) -> None:
+        """Like :meth:`write`, with a timeout."""
+        self._write(payload, 0, TimeLimit.within(timeout_ms))
+
+    def _write(self, payload: bytes, sent: int, limit: TimeLimit) -> None:
         view = memoryview(payload)
         try:
-            while sent < len(view):
-                if not self._wait(WRITABLE, deadline_ms):
-                    raise DeadlineExceededError("the command to be sent", self.address, maybe_executed=False)
-                sent += self.send_some(view[sent:])
-                deadline_ms = extend_deadline(deadline_ms, clock.monotonic_ms(), latest_ms)
-            return deadline_ms
+            while (sent := sent + self.send_some(view[sent:])) < len(view):
+                self._wait(WRITABLE, limit, clock.monotonic_ms())
         except BaseException:
             self.abort()  # the server would read the next command as part of this one
             raise
 
-    def read(self, *, binary: bool, deadline_ms: int, latest_ms: int = 0) -> Any:
-        """Read the next reply. Raises the same errors as :meth:`call`."""
+    def _read(self, binary: bool, limit: TimeLimit) -> Any:
         late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            deadline_ms, late_count = self._receive_until(deadline_ms, latest_ms, late_count)
+            late_count = self._receive_more(limit, clock.monotonic_ms(), late_count)
         return reply
 
-    def write_with_timeout(self, payload: bytes, timeout_ms: int) -> None:
-        """Send all of ``payload`` within the timeout. Raises ConnectionFailedError or
-        DeadlineExceededError.
-        """
-        self.write(payload, deadline_ms=clock.monotonic_ms() + timeout_ms)
-
     def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
+        """Like :meth:`call_many_within`, with a timeout."""
+        return self.call_many_within(commands, TimeLimit.within(timeout_ms))
+
+    def call_many_within(self, commands: Sequence[Sequence[Argument]], limit: TimeLimit) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
         Raises the same errors as :meth:`call`. Any exception aborts the connection.
         """
-        deadline_ms = clock.monotonic_ms() + timeout_ms
         payload = b"".join(map(pack, commands))
         try:
-            self.write(payload, deadline_ms=deadline_ms)
-            return [self.read(binary=False, deadline_ms=deadline_ms) for _ in commands]
+            self._write(payload, 0, limit)
+            return [self._read(False, limit) for _ in commands]
         except BaseException:
             self.abort()  # the next command would receive an outstanding reply
             raise
 
     def read_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
-        deadline_ms = clock.monotonic_ms() + round(timeout_s * 1_000)
-        late_count = 0
-        while (message := self.next_push()) is None:
-            if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(READABLE, deadline_ms):
-                return None
-            self.receive()
-            late_count += clock.monotonic_ms() >= deadline_ms
+        limit, late_count = TimeLimit.within(round(timeout_s * 1_000)), 0
+        try:
+            while (message := self.next_push()) is None:
+                late_count = self._receive_more(limit, clock.monotonic_ms(), late_count)
+        except DeadlineExceededError:
+            return None
         return message
 
-    def read_replies(
-        self, binary: bytes, replies: list[Any], *, deadline_ms: int, latest_ms: int = 0
-    ) -> None:
-        """Append one reply per byte of ``binary`` to ``replies``.
+    def read_replies(self, binary: bytes, replies: list[Any], limit: TimeLimit, sent_ms: int) -> None:
+        """Append one reply per byte of ``binary`` to ``replies``, for commands that were sent at ``sent_ms``.
 
         Raises the same errors as :meth:`call`, leaving earlier replies in the list.
         """
         if (replies or self._parser.has_data()) and self.next_replies(binary, replies):
             return
-        if deadline_ms - clock.monotonic_ms() >= self._recv_timeout_ms:
-            self.receive(self._blocking_recv)  # polling first would double the cost of waiting
-        late_count = 0
+        if self._blocking_recv is not None and self.receive(
+            self._blocking_recv
+        ):  # cheaper than polling first
+            if self.next_replies(binary, replies):
+                return
+            sent_ms = clock.monotonic_ms()
+        late_count = self._receive_more(limit, sent_ms, 0)
         while not self.next_replies(binary, replies):
-            deadline_ms, late_count = self._receive_until(deadline_ms, latest_ms, late_count)
+            late_count = self._receive_more(limit, clock.monotonic_ms(), late_count)
 
-    def _receive_until(self, deadline_ms: int, latest_ms: int, late_count: int) -> tuple[int, int]:
+    def _receive_more(self, limit: TimeLimit, since_ms: int, late_count: int) -> int:
         """Wait for data and receive it. Raises the same errors as :meth:`call`.
 
-        `late_count` counts the receives after the deadline. Returns the extended deadline and the new count.
+        `late_count` counts the receives after the end of the call. Returns the new count.
         """
-        if late_count >= RECEIVES_PAST_DEADLINE_MAX or not self._wait(READABLE, deadline_ms):
-            raise DeadlineExceededError("the reply", self.address, maybe_executed=True)
+        if late_count >= RECEIVES_PAST_DEADLINE_MAX:
+            raise limit.timeout_error("the reply", self.address, 0, maybe_executed=True)
+        self._wait(READABLE, limit, since_ms)
         self.receive()
-        deadline_ms = extend_deadline(deadline_ms, now_ms := clock.monotonic_ms(), latest_ms)
-        return deadline_ms, late_count + (now_ms >= deadline_ms)
+        return late_count + (since_ms >= limit.end_ms)
 
-    def _wait(self, events: int, deadline_ms: int) -> bool:
-        """Wait for ``events`` on the socket. Return whether it became ready before the deadline.
+    def _wait(self, events: int, limit: TimeLimit, since_ms: int) -> None:
+        """Wait for ``events`` on the socket, whose peer has been silent since ``since_ms``.
 
-        Raises ConnectionLostError if the peer is unreachable.
+        The last check follows the deadline, so a delay of this thread is never mistaken for silence.
+
+        Raises:
+            DeadlineExceededError: the limit has expired.
+            ConnectionLostError: the peer is unreachable.
         """
-        interests = {self.fileno(): events}
+        interests, interval_ms, queued_bytes = {self.fileno(): events}, UPLOAD_CHECK_MS, 0
         while True:
-            remaining_ms = deadline_ms - clock.monotonic_ms()
-            if wait_ready(interests, min(remaining_ms, REACHABILITY_CHECK_MS)):
+            remaining_ms = limit.deadline_ms(since_ms) - clock.monotonic_ms()
+            if wait_ready(interests, min(remaining_ms, interval_ms)):
                 self.stop_probing()
-                return True
-            if remaining_ms <= REACHABILITY_CHECK_MS:
-                return False
-            self.check_reachable()
+                return
+            previous_bytes, queued_bytes = queued_bytes, tcp.unacknowledged_bytes(self.raw_socket)
+            if queued_bytes < previous_bytes:  # the kernel is still uploading the command
+                since_ms = clock.monotonic_ms()
+            elif remaining_ms <= 0:
+                waited_for = "the reply" if events == READABLE else "the command to be sent"
+                silent_ms = limit.deadline_ms(since_ms) - since_ms
+                raise limit.timeout_error(
+                    waited_for, self.address, silent_ms, maybe_executed=events == READABLE
+                )
+            elif remaining_ms > interval_ms and clock.monotonic_ms() - since_ms >= REACHABILITY_CHECK_MS:
+                self.check_reachable()
+                interval_ms = REACHABILITY_CHECK_MS
 
 
 def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
@@ -267,18 +300,20 @@ def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
 
 
 def _start_tls(
-    sock: socket.socket, address: Address, context: ssl.SSLContext, timer: ConnectTimer
+    sock: socket.socket, address: Address, context: ssl.SSLContext, limit: TimeLimit
 ) -> socket.socket:
-    """Perform the TLS handshake on the socket. Raises TlsError or ConnectionFailedError."""
+    """Perform the TLS handshake. Raises TlsError, ConnectionFailedError or DeadlineExceededError."""
     with defer_forks():  # lazy: OpenSSL is slow to load
         from pycluster.client.connections.tls import SSLError, TlsSocket
 
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            if not wait_ready({sock.fileno(): READABLE}, timer.remaining_ms()):
-                raise ConnectionFailedError(address, TIMED_OUT)
-            timer.record_response()
+            interests, wait_ms = {sock.fileno(): READABLE}, limit.remaining_ms()
+            if not (wait_ready(interests, wait_ms) or wait_ready(interests, 0)):
+                raise limit.timeout_error("the TLS handshake", address, wait_ms, maybe_executed=False)
+    except DeadlineExceededError:  # it is also an OSError
+        raise
     except SSLError as exc:
         raise TlsError(address, str(exc)) from exc
     except OSError as exc:
@@ -286,17 +321,16 @@ def _start_tls(
     return cast(socket.socket, tls)
 
 
-def _connect(address: Address, timer: ConnectTimer) -> socket.socket:
-    """Return a connected socket. Raises ConnectionFailedError."""
-    address_infos = resolve_numeric(address) or resolve(address, timer.latency)
-    timer.start()
+def _connect(address: Address, address_infos: Sequence[AddressInfo], limit: TimeLimit) -> socket.socket:
+    """Return a connected socket. Raises ConnectionFailedError or DeadlineExceededError."""
+    silent_ms = 0
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
-            if now_ms >= timer.deadline_ms:
-                raise ConnectionFailedError(address, TIMED_OUT)
-            until_next_ms = dialer.next_attempt_delay_ms(now_ms)
-            remaining_ms = timer.deadline_ms - now_ms
-            wait_ms = remaining_ms if until_next_ms is None else min(remaining_ms, until_next_ms)
-            wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms)
-        timer.record_response()
+            wait_ms = min(limit.silence_ms - silent_ms, limit.end_ms - now_ms)
+            if wait_ms <= 0:
+                raise limit.timeout_error("a new connection", address, silent_ms, maybe_executed=False)
+            if (until_next_ms := dialer.next_attempt_delay_ms(now_ms)) is not None:
+                wait_ms = min(wait_ms, until_next_ms)
+            if not wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms):
+                silent_ms += wait_ms
         return sock

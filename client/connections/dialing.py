@@ -73,7 +73,9 @@ def resolve(address: Address, latency: ConnectLatency) -> Sequence[AddressInfo]:
     try:
         address_infos = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as exc:
-        raise ConnectionFailedError(address, getattr(exc, "strerror", None) or str(exc)) from exc
+        error = ConnectionFailedError(address, getattr(exc, "strerror", None) or str(exc))
+        error._silent_ms = clock.monotonic_ms() - start_ms
+        raise error from exc
     end_ms = clock.monotonic_ms()
     latency.lookup_ms = end_ms - start_ms
     if end_ms - start_ms >= SLOW_LOOKUP_MS:

@@ -54,16 +54,16 @@ class PoolEntries(Generic[C]):
 
     Args:
         count: The number of entries.
-        on_free: Called when an entry becomes free.
+        on_free: Called by :meth:`notify_free`.
 
     Attributes:
         take: Removes and returns the most recently used free entry. Raises IndexError if there is none.
-        put: Frees an entry with a reusable connection, without calling ``on_free``.
+        put: Frees an entry with a reusable connection, without calling :meth:`notify_free`.
     """
 
     __slots__ = ("__weakref__", "_free", "_on_free", "put", "take")
 
-    def __init__(self, count: int, on_free: Callable[[], None]) -> None:
+    def __init__(self, count: int, on_free: Callable[[], None] | None = None) -> None:
         self._on_free: Final = on_free
         # Entries with an open connection are on the right, empty entries on the left.
         self._free: deque[PoolEntry[C]] = deque()
@@ -86,7 +86,7 @@ class PoolEntries(Generic[C]):
             else:
                 self._free.append(borrowed.pop())
         finally:
-            self._on_free()
+            self.notify_free()
 
     def discard(self, borrowed: list[PoolEntry[C]]) -> None:
         """Close the connection of the borrowed entry, if there is one, and return the entry to the pool."""
@@ -113,7 +113,12 @@ class PoolEntries(Generic[C]):
     def has_free(self) -> bool:
         return bool(self._free)
 
+    def notify_free(self) -> None:
+        """Report that an entry has become free."""
+        if self._on_free is not None:
+            self._on_free()
+
     def replace_leaked_entry(self) -> None:
         """Replace an entry that was garbage-collected instead of being returned."""
         self._free.appendleft(PoolEntry(weakref.ref(self)))
-        self._on_free()
+        self.notify_free()

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from pycluster.client.address import Address
 from pycluster.client.connections.connection import Connection
-from pycluster.client.connections.entries import PoolEntries, PoolEntry
-from pycluster.client.connections.wakeup import Wakeup
+from pycluster.client.connections.entries import PoolEntry
+from pycluster.client.connections.fair_entries import FairEntries
 from pycluster.client.errors import FREE_CONNECTION, ConnectionFailedError, DeadlineExceededError
 from pycluster.client.events import Reconnected
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import Argument
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
 IDLE_CHECK_AFTER_MS: Final = 50
@@ -23,38 +24,46 @@ Borrowed = list[PoolEntry[Connection]]
 
 
 class ConnectionPool:
-    """A thread-safe LIFO pool of at most ``pool_size_max`` connections.
+    """A thread-safe pool of at most ``pool_size_max`` connections, which serves callers in order of arrival.
+
+    Args:
+        address: The node.
+        options: The client's settings.
+        has_outage: Returns whether the circuit breaker is open for a node.
 
     Attributes:
         take_entry: ``PoolEntries.take``, with which the accelerator borrows without running Python code.
-        return_entry: ``PoolEntries.put``. Check ``needs_notification`` afterwards.
-        needs_notification: Whether :meth:`notify_returned` must follow ``return_entry``.
+        return_entry: ``PoolEntries.put``. Call :meth:`notify_returned` next if there are ``waiters`` or the
+            pool is ``closed``.
+        waiters: ``FairEntries.waiters``.
+        closed: Whether :meth:`close` has been called.
     """
 
-    def __init__(self, address: Address, options: ClientOptions) -> None:
-        self.address = address
-        self._options = options
-        self._freed = Wakeup()
-        self._entries: PoolEntries[Connection] = PoolEntries(options.pool_size_max, self._freed.set)
-        self._closed = False
+    def __init__(
+        self, address: Address, options: ClientOptions, has_outage: Callable[[Address], bool]
+    ) -> None:
+        self.address, self._options, self._has_outage = address, options, has_outage
+        self._entries: FairEntries[Connection] = FairEntries(options.pool_size_max)
         self._broken = False  # a connection has failed since the last connect
         self.take_entry, self.return_entry = self._entries.take, self._entries.put
-        self.needs_notification = False
+        self.waiters = self._entries.waiters
+        self.closed = False
 
-    def acquire(self, borrowed: Borrowed, *, now_ms: int, deadline_ms: int) -> Connection:
+    def acquire(self, borrowed: Borrowed, now_ms: int, limit: TimeLimit) -> Connection:
         """Check out a connection for exclusive use.
 
         Any entry left in ``borrowed``, even after an error, must be returned with :meth:`release` or
         :meth:`discard`.
 
         Raises:
-            DeadlineExceededError: all connections were in use until the deadline.
+            DeadlineExceededError: the call has ended, or its circuit breaker has opened.
             ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`Connection.open`.
         """
-        if not self._entries.try_acquire(borrowed):
-            self._wait(borrowed, deadline_ms)
-        if self._closed:
+        if self.waiters or not self._entries.try_acquire(borrowed):
+            self._wait(borrowed, limit)
+            now_ms = clock.monotonic_ms()
+        if self.closed:
             raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry = borrowed[0]
         connection = entry.connection
@@ -63,19 +72,36 @@ class ConnectionPool:
         ):
             self._broken |= connection is not None
             entry.close()
-            connection = entry.connection = Connection.open(
-                self.address, self._options, deadline_ms=deadline_ms
-            )
+            connection = entry.connection = Connection.open_within(self.address, self._options, limit)
             if self._broken:
                 self._broken = False
                 self._options.tell(Reconnected(self.address))
         connection.used_at_ms = now_ms
         return connection
 
+    def _wait(self, borrowed: Borrowed, limit: TimeLimit) -> None:
+        # A caller that arrives while the breaker is open is a probe, which must reach the node.
+        fails_fast = limit.is_fail_fast and not self._has_outage(self.address)
+
+        def is_down() -> bool:
+            return fails_fast and self._has_outage(self.address)
+
+        is_served = self._entries.acquire(borrowed, limit.end_ms, lambda: self.closed or is_down())
+        if is_down():
+            raise limit.timeout_error(
+                "an unavailable node", self.address, limit.silence_ms, maybe_executed=False
+            )
+        if not (is_served or self.closed):
+            raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
+
+    def has_free(self) -> bool:
+        """Return whether :meth:`acquire` would not have to wait."""
+        return self._entries.has_free()
+
     def notify_returned(self) -> None:
-        """Wake a thread that waits for an entry, and close the idle connections if the pool is closed."""
-        self._freed.set()
-        if self._closed:
+        """Serve the waiting threads, and close the idle connections if the pool is closed."""
+        self._entries.notify_free()
+        if self.closed:
             self._entries.close_idle_connections()
 
     def call_many(
@@ -89,28 +115,17 @@ class ConnectionPool:
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`Connection.call_many`.
         """
-        now_ms = clock.monotonic_ms()
-        deadline_ms = now_ms + (timeout_ms or self._options.timeout_ms)
+        limit = TimeLimit.within(timeout_ms or self._options.timeout_ms)
         if not borrowed:
-            self.acquire(borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
+            self.acquire(borrowed, limit.start_ms, limit)
         connection = borrowed[0].connection
         assert connection is not None
-        return connection.call_many(commands, deadline_ms - clock.monotonic_ms())
-
-    def _wait(self, borrowed: Borrowed, deadline_ms: int) -> None:
-        self.needs_notification = True
-        try:
-            while not self._entries.try_acquire(borrowed):
-                if not self._freed.wait((deadline_ms - clock.monotonic_ms()) / 1_000):
-                    raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
-        finally:
-            if self._entries.has_free():
-                self._freed.set()  # several releases may have been coalesced into this one wakeup
+        return connection.call_many_within(commands, limit)
 
     def release(self, borrowed: Borrowed) -> None:
         """Return a connection to the pool. All of its replies must have been read."""
         self._entries.release(borrowed)
-        if self._closed:  # if the pool was closed concurrently, nothing else would close this connection
+        if self.closed:  # if the pool was closed concurrently, nothing else would close this connection
             self._entries.close_idle_connections()
 
     def discard(self, borrowed: Borrowed) -> None:
@@ -126,9 +141,8 @@ class ConnectionPool:
 
     def close(self) -> None:
         """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
-        self._closed = self.needs_notification = True
+        self.closed = True
         self._entries.close_idle_connections()
-        self._freed.set()
 
     def abandon(self) -> None:
         """Close the inherited socket descriptors in a forked child."""

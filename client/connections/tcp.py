@@ -16,6 +16,10 @@ import socket
 import sys
 from typing import Final
 
+if sys.platform == "linux":
+    import fcntl
+    import termios
+
 DONT_WAIT: Final[int] = getattr(socket, "MSG_DONTWAIT", 0)
 CAN_MIX_BLOCKING_CALLS: Final = sys.platform == "linux" and DONT_WAIT != 0
 """Whether ``DONT_WAIT`` makes any call on a blocking socket non-blocking. macOS ignores it for ``send``."""
@@ -29,6 +33,8 @@ BLACKOUT_S_MAX: Final = 60
 
 REACHABILITY_CHECK_MS: Final = 1_000
 """How long a connection waits for data before each reachability check."""
+UPLOAD_CHECK_MS: Final = 200
+"""The interval between checks of whether the kernel's send queue still drains."""
 STALL_MS: Final = 1_000
 """How long a transfer may pause before a fail-fast caller abandons it."""
 RETRANSMISSIONS_MIN: Final = 4
@@ -78,6 +84,14 @@ def _set_option(sock: socket.socket, level: int, option: int, value: int) -> Non
     # connection. The next `send` or `recv` reports that reset.
     with contextlib.suppress(OSError):
         sock.setsockopt(level, option, value)
+
+
+def unacknowledged_bytes(sock: socket.socket) -> int:
+    """Return the size of the kernel's send queue, or 0 if it is unknown, as it is except on Linux."""
+    if sys.platform == "linux" and sock.fileno() >= 0:
+        with contextlib.suppress(OSError):  # some sandboxes lack the request
+            return int.from_bytes(fcntl.ioctl(sock.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+    return 0
 
 
 def has_stopped_acknowledging(sock: socket.socket, blackout_s: float) -> bool:

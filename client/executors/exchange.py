@@ -12,14 +12,15 @@ from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, extend_deadline
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
     ConnectionLostError,
-    DeadlineExceededError,
+    is_local_timeout,
 )
 from pycluster.client.protocol.tokens import is_unknown_to_server
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
 Progress: TypeAlias = tuple[ConnectionPool, Borrowed, bytes, list[Any], bytes | OSError | None]
@@ -28,6 +29,7 @@ far, and any unparsed bytes or socket error.
 """
 
 _address_of: Final = operator.attrgetter("address")
+_EXPIRED: Final = TimeLimit(0, 0, 0)
 
 
 class RoundTrip:
@@ -121,54 +123,48 @@ class RoundTrip:
             except ConnectionLostError as exc:
                 self.error = exc
 
-    def finish(self, deadline_ms: int, latest_ms: int) -> None:
+    def finish(self, limit: TimeLimit, sent_ms: int) -> None:
         """Read the replies. Then return the connection to its pool, or close it if it has failed."""
         if self.connection is None:
             return
         replies = self.replies
-        if self.error:  # replies received before the connection failed are still valid
-            deadline_ms = latest_ms = 0
         try:
-            self.connection.read_replies(self._binary, replies, deadline_ms=deadline_ms, latest_ms=latest_ms)
+            # Replies that arrived before the connection failed are still valid.
+            self.connection.read_replies(self._binary, replies, _EXPIRED if self.error else limit, sent_ms)
         except ClusterError as exc:
             self.error = self.error or exc
         # A rejected ONCE leaves its transaction open.
         if self.error is not None or (len(replies) > 1 and is_unknown_to_server(replies[-1])):
             self.pool.discard(self.borrowed)
-            self.pool.drop_idle()
+            if not is_local_timeout(self.error):
+                self.pool.drop_idle()
         else:
             self.pool.release(self.borrowed)
 
 
 def run_round_trips(
-    trips: Collection[RoundTrip],
-    pool_of: Callable[[Address], ConnectionPool],
-    now_ms: int,
-    deadline_ms: int,
-    latest_ms: int = 0,
+    trips: Collection[RoundTrip], pool_of: Callable[[Address], ConnectionPool], now_ms: int, limit: TimeLimit
 ) -> None:
     """Run all round trips. Afterwards each round trip has all its replies or an error. Errors are not raised.
 
-    A transfer that progresses extends the deadline up to ``latest_ms``.
     Two deadlocks are avoided. All threads acquire connections in the same order. While any send buffer is
     full, replies are read from all nodes, because a server whose replies are not read stops reading commands.
     """
-    # Connecting to a silent node uses up half of the time, which the remaining nodes then get back.
-    extended_ms = min(latest_ms, deadline_ms + (deadline_ms - now_ms) // 2)
     try:
-        is_sending = False
+        is_sending = has_failed = False
         for trip in sorted(trips, key=_address_of) if len(trips) > 1 else trips:
             if trip.connection is None:
                 try:
                     trip.pool = pool_of(trip.address)
-                    trip.connection = trip.pool.acquire(trip.borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
+                    trip.connection = trip.pool.acquire(trip.borrowed, now_ms, limit)
                 except ClusterError as exc:
-                    trip.error, deadline_ms = exc, max(deadline_ms, extended_ms)
+                    # The remaining nodes keep their time after one failure, but not after each of many.
+                    limit = limit.after_silence(exc._silent_ms) if has_failed else limit
+                    trip.error, has_failed = exc, True
             is_sending |= trip.send_some()
-        if is_sending:
-            deadline_ms = _send_remaining(trips, deadline_ms, latest_ms)
+        sent_ms = _send_remaining(trips, limit) if is_sending else clock.monotonic_ms()
         for trip in trips:
-            trip.finish(deadline_ms, latest_ms)
+            trip.finish(limit, sent_ms)
     finally:
         for trip in trips:
             if trip.borrowed:  # connecting has failed, or an exception has interrupted the exchange
@@ -181,30 +177,30 @@ def _replay_recv(outcome: bytes | OSError, _socket: object) -> bytes:
     return outcome
 
 
-def _send_remaining(trips: Collection[RoundTrip], deadline_ms: int, latest_ms: int) -> int:
+def _send_remaining(trips: Collection[RoundTrip], limit: TimeLimit) -> int:
+    """Send the rest of the commands, and return the time of the last progress."""
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
-    late_count = 0
-    while any(trip.is_sending for trip in trips):
+    since_ms, late_count = clock.monotonic_ms(), 0
+    while sending := [trip for trip in trips if trip.is_sending]:
         interests = {
             descriptor: READABLE | (WRITABLE if trip.is_sending else 0)
             for descriptor, trip in by_descriptor.items()
             if trip.error is None
         }
-        remaining_ms = deadline_ms - clock.monotonic_ms()
+        remaining_ms = limit.deadline_ms(since_ms) - clock.monotonic_ms()
         ready = wait_ready(interests, min(remaining_ms, REACHABILITY_CHECK_MS))
-        if not ready and remaining_ms > REACHABILITY_CHECK_MS:
-            for trip in trips:
+        if ready and late_count < RECEIVES_PAST_DEADLINE_MAX:
+            for descriptor, events in ready:
+                by_descriptor[descriptor].advance(events)
+            since_ms = clock.monotonic_ms()
+            late_count += since_ms >= limit.end_ms
+        elif remaining_ms > REACHABILITY_CHECK_MS:
+            for trip in sending:
                 trip.check_reachable()
-            continue
-        late_count += clock.monotonic_ms() >= deadline_ms
-        if not ready or late_count > RECEIVES_PAST_DEADLINE_MAX:
-            for trip in trips:
-                if trip.is_sending:
-                    trip.error = DeadlineExceededError(
-                        "the commands to be sent", trip.address, maybe_executed=trip.maybe_executed
-                    )
-            break
-        for descriptor, events in ready:
-            by_descriptor[descriptor].advance(events)
-        deadline_ms = extend_deadline(deadline_ms, clock.monotonic_ms(), latest_ms)
-    return deadline_ms
+        elif remaining_ms <= 0:
+            silent_ms = limit.deadline_ms(since_ms) - since_ms
+            for trip in sending:
+                trip.error = limit.timeout_error(
+                    "the commands to be sent", trip.address, silent_ms, maybe_executed=trip.maybe_executed
+                )
+    return since_ms

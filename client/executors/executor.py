@@ -2,36 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import time
+from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.connections.connection import Connection
-from pycluster.client.connections.entries import PoolEntries
-from pycluster.client.connections.pool import Borrowed, ConnectionPool
-from pycluster.client.connections.wakeup import Wakeup
+from pycluster.client.connections.pool import ConnectionPool
 from pycluster.client.errors import (
     ClosedError,
     ClusterError,
-    DeadlineExceededError,
-    NoNodeReachableError,
     ResponseError,
 )
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
+from pycluster.client.executors.slot_loader import SlotLoader
 from pycluster.client.executors.transport import Transport
 from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import Access
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.batch_tokens import fan_out_deadline_ms
 from pycluster.client.routing.redirects import attempt_deadline_ms
-from pycluster.client.routing.router import CLUSTER_SLOTS, Router
+from pycluster.client.routing.router import Router
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
 
@@ -50,68 +50,59 @@ class Executor:
         self.router = Router(seeds, options, clock.new_rng())
         self._transport = Transport(self.router)
         self._first_attempt = accelerator.accelerate_transport(self._transport)
-        self._closing = Wakeup()
-        self._reset_refresh_lock()
+        self._slot_loader = SlotLoader(self._transport)
+        self._timeout_ms = options.timeout_ms
         track_forks(self)
 
-    def _reset_refresh_lock(self) -> None:
-        # This one-entry pool acts as a lock: only the thread that holds the entry fetches the slot table.
-        self._refresh_done = Wakeup()
-        self._refresh_lock: PoolEntries[Connection] = PoolEntries(1, self._refresh_done.set)
-
     def reset_after_fork(self) -> None:
-        """Drop the connections in a forked child. The parent still uses them, and their threads are gone."""
-        for pool in self._transport.pools.values():
-            pool.abandon()
-        self._transport.pools.clear()
+        """Drop the parent's connections, and choose other replicas and backoff delays than the parent."""
+        self._transport.abandon()
         self.router.rng.seed()
-        self._closing = Wakeup()
-        self._reset_refresh_lock()
+        self._slot_loader = SlotLoader(self._transport)
 
     def close(self) -> None:
         """Close all connections. In-flight commands of other threads still complete."""
         check_fork()
         self._transport.closed = True
-        self._closing.set()
         self._transport.retain(())
 
     def reopen(self) -> None:
         """Accept commands again after :meth:`close`."""
-        if self._transport.closed:
-            self._closing = Wakeup()
-            self._transport.closed = False
+        self._transport.closed = False
 
     def call(self, request: Request[Any], timeout_ms: int, retries_max: int | None = None) -> Any:
         """Execute one command and return its reply, or raise its final error.
 
         Args:
             request: The command.
-            timeout_ms: The total time allowed for the command.
+            timeout_ms: The total time allowed for the command. For a fail-fast command it limits only the
+                silence of nodes, and the client's timeout limits the total.
             retries_max: The retry limit of a fail-fast command (see ``RetryBudget``), or None.
         """
         if not IS_CURRENT[0]:
             check_fork()
-        now_ms = clock.monotonic_ns() // 1_000_000
-        deadline_ms = attempt_end_ms = now_ms + timeout_ms
+        now_ms, block_ms = clock.monotonic_ns() // 1_000_000, request.block_ms
+        end_ms = now_ms + (timeout_ms if retries_max is None else self._timeout_ms + block_ms)
+        fields = attempt_fields = now_ms, timeout_ms, end_ms, retries_max is not None, block_ms
         tokens, session, payload = self.options.tokens, None, None
         if not self.router.slots.loaded:
             payload = accelerator.pack_command(request.args)  # report an invalid argument before connecting
-            self.ensure_slots_loaded(deadline_ms)
+            self._slot_loader.load(TimeLimit(*fields))
         if request.needs_token(tokens.covers_overwrites):
-            if request.block_ms > tokens.block_ms_max and tokens.is_usable():
+            if block_ms > tokens.block_ms_max and tokens.is_usable():
                 return self._call_in_rounds(request, timeout_ms, retries_max)
             payload = accelerator.pack_command(request.args)
             if (session := tokens.acquire()) is not None:
                 payload = session.wrap(payload, session.acknowledged)
-                attempt_end_ms = attempt_deadline_ms(
-                    now_ms, deadline_ms, block_ms=request.block_ms, payload_bytes=len(payload)
-                )
+                silence_ms = attempt_deadline_ms(0, timeout_ms, block_ms=block_ms, payload_bytes=len(payload))
+                attempt_fields = now_ms, silence_ms, end_ms, retries_max is not None, block_ms
         try:
-            reply = self._first_attempt.send(request, payload, now_ms, attempt_end_ms)
+            transport = self._transport if block_ms else self._first_attempt
+            reply = transport.send(request, payload, now_ms, attempt_fields)
             if type(reply) is not Attempt:
                 return reply
             reply.session = session
-            return self._retry(reply, timeout_ms, deadline_ms, retries_max)
+            return self._retry(reply, TimeLimit(*fields), retries_max)
         finally:
             if session is not None:
                 tokens.release(session)
@@ -123,20 +114,25 @@ class Executor:
 
         Raises the same errors as :meth:`ensure_slots_loaded`.
         """
+        if not IS_CURRENT[0]:
+            check_fork()
         now_ms = clock.monotonic_ns() // 1_000_000
-        deadline_ms = now_ms + timeout_ms
-        if not (IS_CURRENT[0] and self.router.slots.loaded):
-            self.ensure_slots_loaded(deadline_ms)
-        outcome = self._first_attempt.send_chunk(requests, now_ms, deadline_ms)
+        end_ms = now_ms + (timeout_ms if retries_max is None else self._timeout_ms)
+        fields = now_ms, timeout_ms, end_ms, retries_max is not None, 0
+        if not self.router.slots.loaded:
+            self._slot_loader.load(TimeLimit(*fields))
+        outcome = self._first_attempt.send_chunk(requests, now_ms, fields)
         if isinstance(outcome, list):
             return outcome
         fan_out, session, failed = outcome
         try:
-            batch = Batch(self.router, deadline_ms, retries_max)
-            collect_replies = batch.add_fan_out(fan_out)
-            batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
-            self.run_batch(batch)
-            collect_replies()
+            if failed:
+                batch = Batch(self.router, now_ms + timeout_ms, retries_max)
+                collect_replies = batch.add_fan_out(fan_out)
+                limit = _charge(batch, TimeLimit(*fields), _silence_of(one.error for one in failed))
+                batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
+                self.run_batch(batch, limit)
+                collect_replies()
             return fan_out.results()
         finally:
             if session is not None:
@@ -155,17 +151,18 @@ class Executor:
     def resume(self, attempt: Attempt, timeout_ms: int) -> Any:
         """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
         try:
-            return self._retry(attempt, timeout_ms, clock.monotonic_ms() + timeout_ms)
+            return self._retry(attempt, TimeLimit.within(timeout_ms))
         except ClusterError as exc:
             return exc
 
-    def _retry(
-        self, attempt: Attempt, timeout_ms: int, deadline_ms: int, retries_max: int | None = None
-    ) -> Any:
+    def _retry(self, attempt: Attempt, limit: TimeLimit, retries_max: int | None = None) -> Any:
         """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
-        batch = Batch(self.router, deadline_ms, retries_max)
-        item = batch.add_attempted(attempt, timeout_ms=timeout_ms, now_ms=clock.monotonic_ms())
-        self.run_batch(batch)
+        batch, start_ms = Batch(self.router, limit.deadline_ms(limit.start_ms), retries_max), limit.start_ms
+        limit = _charge(batch, limit, _silence_of([attempt.error]))
+        item = batch.add_attempted(
+            attempt, timeout_ms=batch.deadline_ms - start_ms, now_ms=clock.monotonic_ms()
+        )
+        self.run_batch(batch, limit)
         if isinstance(item.reply, Exception):
             raise item.reply
         return item.reply
@@ -199,38 +196,49 @@ class Executor:
         """Return a telemetry context for a command. Append its error replies to the yielded list."""
         return nullcontext([])
 
-    def run_batch(self, batch: Batch) -> None:
-        """Run a batch to completion, including redirects and retries."""
+    def run_batch(self, batch: Batch, limit: TimeLimit | None = None) -> None:
+        """Run a batch to completion, including redirects and retries. ``limit`` defaults to its deadline."""
         try:
-            self._run_rounds(batch)
+            limit = limit or TimeLimit.until(batch.deadline_ms)
+            while batch.has_pending():
+                if self.router.refresh.is_due(clock.monotonic_ms()):
+                    limit = _charge(batch, limit, self._slot_loader.refresh_if_due(limit))
+                if batch.fan_out is not None:
+                    limit = self._send_fan_out(batch, batch.fan_out, limit)
+                    continue
+                if wait_ms := batch.ms_until_next_due(clock.monotonic_ms()):
+                    time.sleep(wait_ms / 1_000)
+                limit = self._run_round(batch, _charge(batch, limit, wait_ms))
         finally:
             batch.close()
 
-    def _run_rounds(self, batch: Batch) -> None:
-        while batch.has_pending():
-            self.refresh_slots_if_due(batch.deadline_ms)
-            wait_ms = batch.ms_until_next_due(clock.monotonic_ms())
-            if wait_ms and self._closing.wait(wait_ms / 1_000):
-                if not self._transport.closed:
-                    continue  # a spurious wakeup, left by an interrupted wait
-                self._closing.set()  # wake the next waiting thread
-                batch.skip_backoff()  # each command then fails with ClosedError
-            now_ms = clock.monotonic_ms()
-            if (fan_out := batch.fan_out) is not None:
-                session = batch.start()
-                end_ms = fan_out_deadline_ms(fan_out, now_ms, batch.deadline_ms)
-                failed = self._first_attempt.send_all(fan_out, now_ms, end_ms)
-                batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
-                continue
-            shares = batch.node_batches(now_ms)
-            trips = [
-                RoundTrip(one.address, b"".join(one.payloads), one.binary_reply_flags(), []) for one in shares
-            ]
-            latest_ms = 0 if batch.retries_max is None else now_ms + self.options.timeout_ms
-            run_round_trips(trips, self.pool_of, now_ms, batch.round_deadline_ms(shares, now_ms), latest_ms)
-            now_ms = clock.monotonic_ms()
-            for share, trip in zip(shares, trips, strict=True):
-                batch.handle_replies(share, trip.replies, trip.error, now_ms=now_ms)
+    def _send_fan_out(self, batch: Batch, fan_out: FanOut, limit: TimeLimit) -> TimeLimit:
+        """Make the first attempt of a batch's simple commands, and return the remaining limit."""
+        session, fields = batch.start(), (limit.start_ms, limit.silence_ms, limit.end_ms, False, 0)
+        if failed := self._first_attempt.send_all(fan_out, clock.monotonic_ms(), fields):
+            limit = _charge(batch, limit, _silence_of(one.error for one in failed))
+        batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
+        return limit
+
+    def _run_round(self, batch: Batch, limit: TimeLimit) -> TimeLimit:
+        """Send the commands that are due, and return the remaining limit."""
+        now_ms = clock.monotonic_ms()
+        shares = batch.node_batches(now_ms)
+        trips = [
+            RoundTrip(one.address, b"".join(one.payloads), one.binary_reply_flags(), []) for one in shares
+        ]
+        silence_ms = (deadline_ms := batch.round_deadline_ms(shares, now_ms)) - now_ms
+        if deadline_ms == batch.deadline_ms:  # no retry could follow, so the nodes get the entire limit
+            silence_ms = max(silence_ms, limit.silence_ms)
+        block_ms = batch.block_ms(now_ms)
+        # A round holds all its connections while any of its commands blocks.
+        pool_of = partial(self._transport.pool_of, is_blocking=block_ms > 0)
+        run_round_trips(trips, pool_of, now_ms, limit.for_step(silence_ms, block_ms))
+        limit = _charge(batch, limit, _silence_of(trip.error for trip in trips))
+        now_ms = clock.monotonic_ms()
+        for share, trip in zip(shares, trips, strict=True):
+            batch.handle_replies(share, trip.replies, trip.error, now_ms=now_ms)
+        return limit
 
     def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
@@ -259,29 +267,14 @@ class Executor:
             NoNodeReachableError, DeadlineExceededError: the slot table could not be loaded.
         """
         check_fork()
-        if self.router.slots.loaded:
-            return
-        if deadline_ms is None:
-            deadline_ms = clock.monotonic_ms() + self.options.open_timeout_ms
-        if self._transport.closed:
-            raise ClosedError("the client is closed")
-        borrowed: Borrowed = []
-        try:
-            while not self._refresh_lock.try_acquire(borrowed):
-                if not self._refresh_done.wait((deadline_ms - clock.monotonic_ms()) / 1_000):
-                    raise DeadlineExceededError("the slot table", None, maybe_executed=False)
-            if not self.router.slots.loaded:
-                self._fetch_slots(deadline_ms)
-        except NoNodeReachableError:
-            self.router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
-            raise
-        finally:
-            self._refresh_lock.discard(borrowed)
+        if not self.router.slots.loaded:
+            end_ms = deadline_ms or clock.monotonic_ms() + self.options.open_timeout_ms
+            self._slot_loader.load(TimeLimit.until(end_ms))
 
     def reload_slots(self) -> None:
-        """Fetch the slot table now. Raises NoNodeReachableError or ClosedError."""
+        """Fetch the slot table now. Raises the same errors as :meth:`ensure_slots_loaded`, or ClosedError."""
         check_fork()
-        self._fetch_slots(clock.monotonic_ms() + self.options.timeout_ms)
+        self._slot_loader.fetch(TimeLimit.within(self._timeout_ms), [])
 
     def refresh_slots_within(self, timeout_ms: int) -> None:
         """Like :meth:`refresh_slots_if_due`, with a timeout instead of a deadline."""
@@ -290,47 +283,7 @@ class Executor:
     def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
         check_fork()
-        if self.router.refresh.is_due(clock.monotonic_ms()):
-            self._refresh_slots(deadline_ms)
-
-    def _refresh_slots(self, deadline_ms: int) -> None:
-        """Refresh the slot table, using at most half of the remaining time. Failures are not raised.
-
-        If another thread is already refreshing, wait for it only if a node is known to be unresponsive.
-        """
-        start_ms = clock.monotonic_ms()
-        deadline_ms = start_ms + (deadline_ms - start_ms) // 2
-        borrowed: Borrowed = []
-        try:
-            while not self._refresh_lock.try_acquire(borrowed):
-                remaining_ms = deadline_ms - clock.monotonic_ms()
-                if not self.router.refresh.unresponsive or not self._refresh_done.wait(remaining_ms / 1_000):
-                    return
-            if self.router.refresh.is_due(clock.monotonic_ms()):
-                self._fetch_slots(deadline_ms)
-        except DeadlineExceededError:
-            return  # a local timeout leaves the refresh pending
-        except (NoNodeReachableError, ClosedError):
-            self.router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
-        finally:
-            self._refresh_lock.discard(borrowed)
-
-    def _fetch_slots(self, deadline_ms: int) -> None:
-        steps = self.router.refresh_steps()
-        address = next(steps)
-        while True:
-            start_ms = clock.monotonic_ms()
-            until_ms = self.router.query_deadline_ms(start_ms, deadline_ms)
-            trip = RoundTrip(address, CLUSTER_SLOTS, b"\1", [])
-            run_round_trips([trip], self.pool_of, start_ms, until_ms)
-            if isinstance(trip.error, ClosedError):
-                raise trip.error
-            try:
-                address = steps.send(trip.error or trip.replies[0])
-            except StopIteration:
-                break
-        self.router.refresh.finish(succeeded=True, now_ms=clock.monotonic_ms())
-        self._transport.retain(self.router.known_addresses())
+        self._slot_loader.refresh_if_due(TimeLimit.until(deadline_ms))
 
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False
@@ -356,3 +309,15 @@ class Executor:
             except StopIteration as stop:
                 resolved: Request[Any] = stop.value
                 return resolved
+
+
+def _charge(batch: Batch, limit: TimeLimit, silent_ms: int) -> TimeLimit:
+    """Deduct silence or backoff from a limit, and postpone the batch's deadline by all other delays."""
+    limit = limit.after_silence(silent_ms)
+    batch.deadline_ms = max(batch.deadline_ms, limit.deadline_ms(clock.monotonic_ms()))
+    return limit
+
+
+def _silence_of(errors: Iterable[Exception | None]) -> int:
+    """Return the longest silence that has caused any of the errors of one round."""
+    return max([error._silent_ms for error in errors if isinstance(error, ClusterError)], default=0)

@@ -11,7 +11,7 @@ from typing import Any, TypeAlias
 
 from pycluster.client.address import Address
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
-from pycluster.client.errors import ClosedError, ClusterError, ResponseError
+from pycluster.client.errors import ClosedError, ClusterError, ResponseError, is_local_timeout
 from pycluster.client.executors.exchange import Progress, RoundTrip, run_round_trips
 from pycluster.client.forks import IS_CURRENT, check_fork
 from pycluster.client.protocol import accelerator
@@ -22,11 +22,10 @@ from pycluster.client.routing.batch_items import Attempt, NodeAttempt
 from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
 from pycluster.client.routing.router import Router
 from pycluster.client.routing.small_chunks import plan_small_chunk
+from pycluster.client.time_limit import LimitFields, TimeLimit
 
 ChunkOutcome: TypeAlias = list[Any] | tuple[FanOut, TokenSession | None, list[NodeAttempt]]
-"""The results, or what a retry needs: the commands, their token session, which the caller releases, and the
-failed attempts.
-"""
+"""The results, or else the commands, their token session, which the caller releases, and any failures."""
 Started: TypeAlias = Sequence[tuple[list[int], Progress]]
 """The round trips that the accelerator has left unfinished, with the positions of their commands."""
 
@@ -36,29 +35,31 @@ class Transport:
 
     Attributes:
         pools: The connection pool of each node. The accelerator shares this dict.
+        blocking_pools: Each node's pool for commands such as BLPOP, which would starve other commands.
         closed: Whether the client has been closed.
     """
 
     def __init__(self, router: Router) -> None:
-        self.router, self._timeout_ms = router, router.options.timeout_ms
+        self.router = router
         self.reads_from_replicas = router.reads_from_replicas
         self.pools: dict[Address, ConnectionPool] = {}
+        self.blocking_pools: dict[Address, ConnectionPool] = {}
         self.closed = False
 
-    def send(self, request: Request[Any], payload: bytes | None, now_ms: int, deadline_ms: int) -> Any:
+    def send(self, request: Request[Any], payload: bytes | None, now_ms: int, fields: LimitFields) -> Any:
         """Return a command's result, or its failed :class:`Attempt`. ``payload`` overrides its encoding."""
         payload = payload or accelerator.pack_command(request.args)
         address = self.router.address_for_request(request)
         if address is None or address in self.router.refresh.unresponsive:
             return Attempt(request, None, None, address)
-        pool = self.pools.get(address) or self.pool_of(address)
+        limit = TimeLimit(*fields)
+        pool = (not limit.block_ms and self.pools.get(address)) or self.pool_of(address, limit.block_ms > 0)
         borrowed: Borrowed = []
         try:
-            connection = pool.acquire(borrowed, now_ms=now_ms, deadline_ms=deadline_ms)
-            reply = connection.call(payload, binary=request.binary, now_ms=now_ms, deadline_ms=deadline_ms)
+            reply = pool.acquire(borrowed, now_ms, limit).call(payload, request.binary, limit)
             pool.release(borrowed)
         except ClusterError as exc:
-            if borrowed:
+            if borrowed and not is_local_timeout(exc):
                 pool.drop_idle()
             return Attempt(request, None, exc, address)
         finally:
@@ -66,48 +67,43 @@ class Transport:
                 pool.discard(borrowed)
         return Attempt(request, None, reply, address) if isinstance(reply, ResponseError) else reply
 
+    def resume(self, request: Request[Any], progress: Progress, now_ms: int, fields: LimitFields) -> Any:
+        """Complete a :meth:`send` that the accelerator has started."""
+        trip = RoundTrip.resumed(progress, b"\1" if request.binary else b"\0", [])
+        run_round_trips([trip], self.pool_of, now_ms, TimeLimit(*fields))
+        reply = trip.replies[0] if trip.replies else trip.error
+        return Attempt(request, None, reply, trip.address) if isinstance(reply, ClusterError) else reply
+
     def send_all(
-        self, fan_out: FanOut, now_ms: int, deadline_ms: int, latest_ms: int = 0
+        self, fan_out: FanOut, now_ms: int, fields: LimitFields, started: Started | None = None
     ) -> list[NodeAttempt]:
-        """Store the replies in ``fan_out``, and return the attempts in which any command failed."""
-        unsent, trips = [], []
-        for address, positions in self.router.group_by_node(fan_out).items():
+        """Store the replies in ``fan_out``, and return the attempts in which any command failed.
+
+        With ``started``, only complete those round trips.
+        """
+        unsent, trips = (
+            [],
+            [RoundTrip.resumed(one, fan_out.binary_flags(at), at) for at, one in started or ()],
+        )
+        for address, positions in () if started else self.router.group_by_node(fan_out).items():
             if address is None or address in self.router.refresh.unresponsive:
                 unsent.append(NodeAttempt(None, positions, [], None))
             else:
                 payload = fan_out.commands.join(positions)
                 trips.append(RoundTrip(address, payload, fan_out.binary_flags(positions), positions))
-        return self._complete(fan_out.replies, trips, now_ms, deadline_ms, latest_ms) + unsent
+        limit = TimeLimit(*fields)
+        limit = limit.for_step(fan_out_deadline_ms(fan_out, 0, limit.silence_ms))
+        return self._complete(fan_out.replies, trips, now_ms, limit) + unsent
 
-    def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, deadline_ms: int) -> ChunkOutcome:
+    def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, fields: LimitFields) -> ChunkOutcome:
         """Send as many requests as fit into a chunk, with the tokens that they need."""
-        options, latest_ms = self.router.options, now_ms + self._timeout_ms
         if shares := plan_small_chunk(self.router, requests):
             trips = [RoundTrip(address, *share) for address, share in shares.items()]
             replies: list[Any] = [None] * len(requests)
-            if not (failed := self._complete(replies, trips, now_ms, deadline_ms, latest_ms)):
-                return replies
-            fan_out = FanOut.from_chunk(requests, options.decode_responses, self.reads_from_replicas)
-            fan_out.replies = replies
-            return fan_out, None, failed
-        fan_out = FanOut.from_chunk(requests, options.decode_responses, self.reads_from_replicas)
-        session = add_tokens(fan_out, options)
-        failed = self.send_all(fan_out, now_ms, fan_out_deadline_ms(fan_out, now_ms, deadline_ms), latest_ms)
-        return self._outcome(fan_out, session, failed)
-
-    def resume(self, request: Request[Any], progress: Progress, now_ms: int, deadline_ms: int) -> Any:
-        """Complete a :meth:`send` that the accelerator has started."""
-        trip = RoundTrip.resumed(progress, b"\1" if request.binary else b"\0", [])
-        run_round_trips([trip], self.pool_of, now_ms, deadline_ms, now_ms + self._timeout_ms)
-        reply = trip.replies[0] if trip.replies else trip.error
-        return Attempt(request, None, reply, trip.address) if isinstance(reply, ClusterError) else reply
-
-    def resume_all(
-        self, fan_out: FanOut, started: Started, now_ms: int, deadline_ms: int, latest_ms: int = 0
-    ) -> list[NodeAttempt]:
-        """Complete a :meth:`send_all` that the accelerator has started."""
-        trips = [RoundTrip.resumed(progress, fan_out.binary_flags(at), at) for at, progress in started]
-        return self._complete(fan_out.replies, trips, now_ms, deadline_ms, latest_ms)
+            failed = self._complete(replies, trips, now_ms, TimeLimit(*fields))
+            return (self._fan_out_of(requests, replies), None, failed) if failed else replies
+        fan_out = self._fan_out_of(requests)
+        return fan_out, add_tokens(fan_out, self.router.options), self.send_all(fan_out, now_ms, fields)
 
     def resume_chunk(
         self,
@@ -116,51 +112,55 @@ class Transport:
         replies: list[Any],
         started: Started,
         now_ms: int,
-        deadline_ms: int,
+        fields: LimitFields,
     ) -> ChunkOutcome:
         """Complete a :meth:`send_chunk` that the accelerator has started."""
-        fan_out = FanOut.from_chunk(requests, self.router.options.decode_responses, self.reads_from_replicas)
-        fan_out.replies = replies
+        fan_out = self._fan_out_of(requests, replies)
         if session is not None:
             fan_out.with_token = frozenset(fan_out.token_eligible or ())
-        end_ms = fan_out_deadline_ms(fan_out, now_ms, deadline_ms)
-        failed = self.resume_all(fan_out, started, now_ms, end_ms, now_ms + self._timeout_ms)
-        return self._outcome(fan_out, session, failed)
+        return fan_out, session, self.send_all(fan_out, now_ms, fields, started)
 
-    def _outcome(
-        self, fan_out: FanOut, session: TokenSession | None, failed: list[NodeAttempt]
-    ) -> ChunkOutcome:
-        if failed:
-            return fan_out, session, failed
-        if session is not None:
-            self.router.options.tokens.release(session)
-        return fan_out.results()
+    def _fan_out_of(self, requests: Sequence[Request[Any]], replies: list[Any] | None = None) -> FanOut:
+        fan_out = FanOut.from_chunk(requests, self.router.options.decode_responses, self.reads_from_replicas)
+        fan_out.replies = replies or fan_out.replies
+        return fan_out
 
     def _complete(
-        self, replies: list[Any], trips: Collection[RoundTrip], now_ms: int, deadline_ms: int, latest_ms: int
+        self, replies: list[Any], trips: Collection[RoundTrip], now_ms: int, limit: TimeLimit
     ) -> list[NodeAttempt]:
-        run_round_trips(trips, self.pool_of, now_ms, deadline_ms, latest_ms)
+        run_round_trips(trips, self.pool_of, now_ms, limit)
         failed = []
         for trip in trips:
             if not accelerator.store_results(replies, trip.positions, trip.replies):
                 failed.append(NodeAttempt(trip.address, trip.positions, trip.replies, trip.error))
         return failed
 
-    def pool_of(self, address: Address) -> ConnectionPool:
-        """Return the node's connection pool. Raises ClosedError."""
+    def pool_of(self, address: Address, is_blocking: bool = False) -> ConnectionPool:
+        """Return the node's pool for ordinary or for blocking commands. Raises ClosedError."""
         if not IS_CURRENT[0]:
             check_fork()
-        pool = self.pools.get(address)
-        if pool is None:
-            pool = self.pools.setdefault(address, ConnectionPool(address, self.router.options))
+        pools = self.blocking_pools if is_blocking else self.pools
+        pool = pools.get(address) or pools.setdefault(address, self.new_pool(address))
         if self.closed:  # after a concurrent close(), nothing else would close this pool
-            self.pools.pop(address, None)
+            pools.pop(address, None)
             pool.close()
             raise ClosedError("the client is closed")
         return pool
 
+    def new_pool(self, address: Address) -> ConnectionPool:
+        """Create a pool, which the caller closes."""
+        return ConnectionPool(address, self.router.options, self.router.has_outage)
+
     def retain(self, known: Container[Address]) -> None:
         """Close the pools of all nodes that are not in ``known``."""
-        for address in list(self.pools):
-            if address not in known and (pool := self.pools.pop(address, None)):
-                pool.close()
+        for pools in (self.pools, self.blocking_pools):
+            for address in list(pools):
+                if address not in known and (pool := pools.pop(address, None)):
+                    pool.close()
+
+    def abandon(self) -> None:
+        """Drop the connections in a forked child. The parent still uses them, and their threads are gone."""
+        for pools in (self.pools, self.blocking_pools):
+            for pool in pools.values():
+                pool.abandon()
+            pools.clear()

@@ -20,8 +20,6 @@ from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, Usag
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import (
     IDEMPOTENT,
-    OVERWRITING_COMMANDS,
-    WRITE,
     Access,
     command_name,
 )
@@ -106,22 +104,9 @@ class Request(Operation[R], accelerator.RequestFields[R]):
     def display_name(self) -> str:
         return str(self.args[0])
 
-    def needs_token(self, covers_overwrites: bool = False) -> bool:
-        """Return whether the command gets a token. Without a key, a retry could reach another shard."""
-        if covers_overwrites and self.is_overwrite():
-            return True
-        return (self.access is WRITE if self.use_token is None else self.use_token) and self.key is not None
-
     def is_script(self) -> bool:
         """Return whether the command runs a script or a function that may write."""
         return command_name(self.args) in ("EVAL", "EVALSHA", "FCALL")
-
-    def is_overwrite(self) -> bool:
-        """Return whether the command is an idempotent write, which needs a token to be linearizable."""
-        if self.access is not IDEMPOTENT or self.use_token is False or self.key is None:
-            return False
-        name = self.args[0]
-        return (name.upper() if type(name) is str else command_name(self.args)) in OVERWRITING_COMMANDS
 
     def parts(self, topology: Topology) -> list[Part]:
         return [Part(self)]

@@ -205,11 +205,6 @@ class Batch:
         self._hold_followers()
         return max(0, min((item.due_ms for item in self.pending), default=now_ms) - now_ms)
 
-    def skip_backoff(self) -> None:
-        """Make every pending command due immediately."""
-        for item in self.pending:
-            item.due_ms = 0
-
     def node_batches(self, now_ms: int) -> list[NodeBatch]:
         """Group the commands that are due by node.
 
@@ -285,11 +280,17 @@ class Batch:
         has_tokens = self._session is not None or any(item.session for item in self.pending)
         if not has_tokens or not all(share.is_retry_safe() for share in node_batches):
             return self.deadline_ms
-        block_ms = sum([item.request.block_ms for item in self.pending])
-        if self._block_until_ms is not None:
-            block_ms = max(0, self._block_until_ms - now_ms)
-        payload_bytes = sum([sum(map(len, share.payloads)) for share in node_batches])
+        block_ms, payload_bytes = (
+            self.block_ms(now_ms),
+            sum([sum(map(len, one.payloads)) for one in node_batches]),
+        )
         return attempt_deadline_ms(now_ms, self.deadline_ms, block_ms=block_ms, payload_bytes=payload_bytes)
+
+    def block_ms(self, now_ms: int) -> int:
+        """Return how long the pending commands may block on their servers."""
+        if self._block_until_ms is not None:
+            return max(0, self._block_until_ms - now_ms)
+        return sum([item.request.block_ms for item in self.pending])
 
     def _payload_of(self, item: BatchItem, now_ms: int) -> bytes:
         payload = item.payload

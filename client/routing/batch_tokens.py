@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pycluster.client.options import ClientOptions, ReadFrom
-from pycluster.client.protocol.command_table import READ, WRITE
+from pycluster.client.protocol.command_table import READ
 from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.tokens import TOKENS_PER_CALL_MAX, TokenSession
@@ -59,14 +59,7 @@ def token_positions(
     k``, a repeated SET would undo the INCR. In ``GET k; DEL k``, a repeated GET would miss the value. With
     ``covers_overwrites``, an idempotent write needs a token by itself.
     """
-    # Two common cases need no look at the individual slots: no such write at all, and nothing else.
-    accesses, choices = [request.access for request in requests], {request.use_token for request in requests}
-    has_overwrites = covers_overwrites and any(request.is_overwrite() for request in requests)
-    if WRITE not in accesses and True not in choices and not has_overwrites:
-        return ()
-    if READ not in accesses and choices == {None} and None not in slots:
-        return range(len(requests))
-    if not has_overwrites and not any(request.needs_token() for request in requests):
+    if not any(request.needs_token(covers_overwrites) for request in requests):
         return ()
     positions = []
     written_slots: set[int | None] = set()

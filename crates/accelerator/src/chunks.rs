@@ -3,7 +3,7 @@
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyList, PyString, PyTuple};
+use pyo3::types::{PyList, PyTuple};
 
 use crate::commands::TOKEN_ARGS;
 use crate::encoding::{push_argument, push_bulk, push_header};
@@ -27,7 +27,10 @@ pub(crate) struct Command<'py> {
 pub(crate) type Tokens<'py> = (Object<'py>, usize);
 
 /// Returns the commands of a list of requests, or of `KeyReads`.
-pub(crate) fn commands_of<'py>(requests: &Object<'py>) -> Result<Vec<Command<'py>>, Stop> {
+pub(crate) fn commands_of<'py>(
+    requests: &Object<'py>,
+    covers_overwrites: bool,
+) -> Result<Vec<Command<'py>>, Stop> {
     static KEY_READS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = requests.py();
     let items_of = |list: &Object<'py>| {
@@ -39,30 +42,9 @@ pub(crate) fn commands_of<'py>(requests: &Object<'py>) -> Result<Vec<Command<'py
             |key| Command { args: None, key, binary: true, needs_token: false, is_token_eligible: false };
         return Ok(items_of(&requests.getattr(intern!(py, "keys"))?)?.map(read).collect());
     }
-    items_of(requests)?.map(|request| request.cast::<RequestFields>()?.borrow().to_command(py)).collect()
-}
-
-/// Returns whether any command needs a token from the `TokenSource`.
-pub(crate) fn needs_tokens(commands: &[Command<'_>], source: &Object<'_>) -> Result<bool, Stop> {
-    static OVERWRITING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let py = source.py();
-    if commands.iter().any(|command| command.needs_token) {
-        return Ok(true);
-    }
-    if source.getattr(intern!(py, "covers_overwrites"))?.is_truthy()? {
-        let names =
-            OVERWRITING.import(py, "pycluster.client.protocol.command_table", "OVERWRITING_COMMANDS")?;
-        for args in
-            commands.iter().filter(|each| each.is_token_eligible).filter_map(|each| each.args.as_ref())
-        {
-            if names
-                .contains(args.get_item(0)?.cast_exact::<PyString>()?.call_method0(intern!(py, "upper"))?)?
-            {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
+    items_of(requests)?
+        .map(|request| request.cast::<RequestFields>()?.borrow().to_command(py, covers_overwrites))
+        .collect()
 }
 
 impl Command<'_> {

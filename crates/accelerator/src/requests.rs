@@ -1,8 +1,9 @@
 //! The storage of requests, and the encoding of a pipeline's requests.
 
+use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBool, PyDict, PyInt, PyTuple};
+use pyo3::types::{PyBool, PyDict, PyInt, PyString, PyTuple};
 use pyo3::{PyTraverseError, PyVisit};
 
 use crate::chunks::Command;
@@ -35,6 +36,8 @@ pub struct RequestFields {
     use_token: Field,
     spans_shards: Field,
 }
+
+const COMMAND_TABLE: &str = "pycluster.client.protocol.command_table";
 
 type Field = Option<Py<PyAny>>;
 
@@ -90,6 +93,30 @@ impl RequestFields {
     #[getter]
     fn spans_shards<'py>(&self, py: Python<'py>) -> Object<'py> {
         value_or(&self.spans_shards, PyBool::new(py, false).to_owned())
+    }
+
+    #[pyo3(signature = (covers_overwrites=false))]
+    fn needs_token(&self, py: Python<'_>, covers_overwrites: bool) -> PyResult<bool> {
+        static WRITE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let wanted = match &self.use_token {
+            Some(use_token) => use_token.is_truthy(py)?,
+            None => self.has_access(WRITE.import(py, COMMAND_TABLE, "WRITE")?),
+        };
+        Ok(if wanted { self.key.is_some() } else { covers_overwrites && self.is_overwrite(py)? })
+    }
+
+    fn is_overwrite(&self, py: Python<'_>) -> PyResult<bool> {
+        static IDEMPOTENT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        static OVERWRITING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        if !(self.has_access(IDEMPOTENT.import(py, COMMAND_TABLE, "IDEMPOTENT")?) && self.allows_token(py)?) {
+            return Ok(false);
+        }
+        let args = value_or(&self.args, PyTuple::empty(py));
+        let name = match args.get_item(0)?.cast_exact::<PyString>() {
+            Ok(name) => name.call_method0(intern!(py, "upper"))?,
+            Err(_) => py.import(COMMAND_TABLE)?.call_method1("command_name", (args,))?,
+        };
+        OVERWRITING.import(py, COMMAND_TABLE, "OVERWRITING_COMMANDS")?.contains(name)
     }
 
     pub fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
@@ -161,7 +188,11 @@ impl RequestFields {
     }
 
     /// Converts a request that goes to the primary of its key, and has no decoder or script digest.
-    pub(crate) fn to_command<'py>(&self, py: Python<'py>) -> Result<Command<'py>, Stop> {
+    pub(crate) fn to_command<'py>(
+        &self,
+        py: Python<'py>,
+        covers_overwrites: bool,
+    ) -> Result<Command<'py>, Stop> {
         if self.decode.is_some() || self.noscript_fallback.is_some() || self.is_read(py)? {
             return Err(Stop::Unsupported);
         }
@@ -170,15 +201,18 @@ impl RequestFields {
             args: Some(args.cast_exact::<PyTuple>()?.clone()),
             key: key.ok_or(Stop::Unsupported)?,
             binary,
-            needs_token: self.needs_token(write_access(py)?)?,
+            needs_token: self.needs_token(py, covers_overwrites)?,
             is_token_eligible: self.allows_token(py)?,
         })
     }
 
     fn is_read(&self, py: Python<'_>) -> PyResult<bool> {
         static READ: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        let read = READ.import(py, "pycluster.client.protocol.command_table", "READ")?;
-        Ok(self.access.as_ref().is_some_and(|access| access.is(read)))
+        Ok(self.has_access(READ.import(py, COMMAND_TABLE, "READ")?))
+    }
+
+    fn has_access(&self, access: &Object<'_>) -> bool {
+        self.access.as_ref().is_some_and(|own| own.is(access))
     }
 
     fn allows_token(&self, py: Python<'_>) -> PyResult<bool> {
@@ -201,15 +235,6 @@ impl RequestFields {
             || self.noscript_fallback.is_some()
             || is_true(py, &self.spans_shards)?))
     }
-
-    /// The twin of `Request.needs_token`. `write` is `Access.WRITE`.
-    fn needs_token(&self, write: &Object<'_>) -> PyResult<bool> {
-        let wanted = match &self.use_token {
-            Some(use_token) => use_token.is_truthy(write.py())?,
-            None => self.access.as_ref().is_some_and(|access| access.is(write)),
-        };
-        Ok(wanted && self.key.is_some())
-    }
 }
 
 fn value_or<'py, T>(field: &Field, default: Bound<'py, T>) -> Object<'py> {
@@ -229,7 +254,6 @@ pub(crate) fn pack_requests<'py>(
     py: Python<'py>,
     requests: &[RequestFields],
 ) -> Result<Option<PackedRequests<'py>>, Stop> {
-    let write = write_access(py)?;
     let mut commands = PackedCommands::with_capacity(requests.len());
     let (mut binary, decoders, mut token_count) = (Vec::new(), PyDict::new(py), 0);
     for (position, request) in requests.iter().enumerate() {
@@ -243,7 +267,7 @@ pub(crate) fn pack_requests<'py>(
         if let Some(decode) = &request.decode {
             decoders.set_item(position, decode)?;
         }
-        token_count += usize::from(request.needs_token(write)?);
+        token_count += usize::from(request.needs_token(py, false)?);
     }
     Ok(Some((commands, binary, decoders, token_count)))
 }
@@ -252,13 +276,13 @@ pub(crate) fn pack_requests<'py>(
 pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyResult<Object<'py>> {
     let py = requests.py();
     let fast = || {
-        let (write, mut commands) = (write_access(py)?, PackedCommands::with_capacity(requests.len()?));
+        let mut commands = PackedCommands::with_capacity(requests.len()?);
         let (mut token_count, mut is_plain, mut eligible) = (0, true, Some(Vec::new()));
         for (position, request) in requests.try_iter()?.enumerate() {
             let request = request?;
             let request = request.cast::<RequestFields>()?.borrow();
             request.pack_into(py, &mut commands)?;
-            token_count += usize::from(request.needs_token(write)?);
+            token_count += usize::from(request.needs_token(py, false)?);
             is_plain &= request.decode.is_none() && request.noscript_fallback.is_none();
             if request.allows_token(py)? {
                 if request.is_read(py)? {
@@ -274,10 +298,4 @@ pub(crate) fn pack_chunk<'py>(requests: &Object<'py>, bytes_max: usize) -> PyRes
         Ok((commands, token_count, eligible, is_plain))
     };
     or_pure(py, fast(), "pack_chunk", (requests, bytes_max))
-}
-
-/// Returns `Access.WRITE`.
-fn write_access(py: Python<'_>) -> PyResult<&Object<'_>> {
-    static WRITE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    WRITE.import(py, "pycluster.client.protocol.command_table", "WRITE")
 }

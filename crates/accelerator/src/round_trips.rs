@@ -35,9 +35,12 @@ pub(crate) struct Lease<'py> {
 }
 
 impl<'py> Lease<'py> {
-    /// Borrows the pool's most recently used connection, if it is open and healthy.
+    /// Borrows the pool's most recently used connection, if it is open and healthy and no thread waits for it.
     pub(crate) fn acquire(pool: Object<'py>, now_ms: i64) -> PyResult<Option<Self>> {
         let py = pool.py();
+        if has_waiters(&pool)? {
+            return Ok(None);
+        }
         let entry = match pool.getattr(intern!(py, "take_entry"))?.call0() {
             Err(error) if error.is_instance_of::<PyIndexError>(py) => return Ok(None),
             entry => entry?,
@@ -62,10 +65,14 @@ impl<'py> Lease<'py> {
     }
 }
 
+fn has_waiters(pool: &Object<'_>) -> PyResult<bool> {
+    pool.getattr(intern!(pool.py(), "waiters"))?.is_truthy()
+}
+
 fn return_entry(pool: &Object<'_>, entry: &Object<'_>) -> PyResult<()> {
     let py = pool.py();
     pool.getattr(intern!(py, "return_entry"))?.call1((entry,))?;
-    if pool.getattr(intern!(py, "needs_notification"))?.is_truthy()? {
+    if has_waiters(pool)? || pool.getattr(intern!(py, "closed"))?.is_truthy()? {
         pool.call_method0(intern!(py, "notify_returned"))?;
     }
     Ok(())

@@ -1,22 +1,20 @@
 //! The first attempt of the blocking client's commands. The Python class `Transport` documents it.
 //!
 //! All state stays in the client's Python objects. The Python twin makes an attempt that must connect or wait for a
-//! connection, and resumes a round trip that one `send` and one `recv` do not complete.
+//! connection, and resumes a round trip that one `send` and one `recv` do not complete. Only the twin waits, so
+//! `limit`, the call's `LimitFields`, is just passed on.
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
 use pyo3::{PyTraverseError, PyVisit, intern};
 
-use crate::chunks::{Command, commands_of, needs_tokens};
+use crate::chunks::{Command, commands_of};
 use crate::commands::{COMMAND_BYTES, encode_command};
 use crate::requests::RequestFields;
 use crate::round_trips::{Lease, RoundTrip, transfer};
 use crate::slots::key_slot;
 use crate::{Object, Stop};
-
-/// `RECV_TIMEOUT_MS` of a connection: how long one `recv` may block.
-const RECV_TIMEOUT_MS: i64 = 2;
 
 /// Less than `CHUNK_BYTES_MAX`, so that the `FanOut` for a retry has all the commands.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
@@ -58,14 +56,14 @@ impl Transport {
         request: &Object<'py>,
         payload: Option<&Bound<'py, PyBytes>>,
         now_ms: i64,
-        deadline_ms: &Object<'py>,
+        limit: &Object<'py>,
     ) -> PyResult<Object<'py>> {
         let py = request.py();
-        match self.try_send(request, payload, now_ms, deadline_ms) {
+        match self.try_send(request, payload, now_ms, limit) {
             Ok(reply) => Ok(reply),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                self.twin.bind(py).call_method1(intern!(py, "send"), (request, payload, now_ms, deadline_ms))
+                self.twin.bind(py).call_method1(intern!(py, "send"), (request, payload, now_ms, limit))
             }
         }
     }
@@ -74,14 +72,14 @@ impl Transport {
         &self,
         fan_out: &Object<'py>,
         now_ms: i64,
-        deadline_ms: &Object<'py>,
+        limit: &Object<'py>,
     ) -> PyResult<Object<'py>> {
         let py = fan_out.py();
-        match self.try_send_all(fan_out, now_ms, deadline_ms) {
+        match self.try_send_all(fan_out, now_ms, limit) {
             Ok(failed) => Ok(failed),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, deadline_ms))
+                self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, limit))
             }
         }
     }
@@ -90,10 +88,10 @@ impl Transport {
         &self,
         requests: &Object<'py>,
         now_ms: i64,
-        deadline_ms: &Object<'py>,
+        limit: &Object<'py>,
     ) -> PyResult<Object<'py>> {
         let (py, mut session) = (requests.py(), None);
-        let result = self.try_send_chunk(requests, &mut session, now_ms, deadline_ms);
+        let result = self.try_send_chunk(requests, &mut session, now_ms, limit);
         if let Some(session) = session {
             self.tokens.bind(py).call_method1(intern!(py, "release"), (session,))?;
         }
@@ -101,7 +99,7 @@ impl Transport {
             Ok(outcome) => Ok(outcome),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                self.twin.bind(py).call_method1(intern!(py, "send_chunk"), (requests, now_ms, deadline_ms))
+                self.twin.bind(py).call_method1(intern!(py, "send_chunk"), (requests, now_ms, limit))
             }
         }
     }
@@ -120,10 +118,10 @@ impl Transport {
         request: &Object<'py>,
         payload: Option<&Bound<'py, PyBytes>>,
         now_ms: i64,
-        deadline_ms: &Object<'py>,
+        limit: &Object<'py>,
     ) -> Result<Object<'py>, Stop> {
         let py = request.py();
-        self.check_ready(now_ms, deadline_ms)?;
+        self.check_ready(py)?;
         let (args, key, binary) = request.cast::<RequestFields>()?.borrow().wire_fields(py)?;
         let encoded = if payload.is_none() { encode_command(&args)? } else { Vec::new() };
         let payload = payload.map_or(encoded.as_slice(), |payload| payload.as_bytes());
@@ -138,20 +136,17 @@ impl Transport {
             reply => reply,
         };
         let progress = trip.progress(PyList::new(py, reply)?)?;
-        Ok(self
-            .twin
-            .bind(py)
-            .call_method1(intern!(py, "resume"), (request, progress, now_ms, deadline_ms))?)
+        Ok(self.twin.bind(py).call_method1(intern!(py, "resume"), (request, progress, now_ms, limit))?)
     }
 
     fn try_send_all<'py>(
         &self,
         fan_out: &Object<'py>,
         now_ms: i64,
-        deadline_ms: &Object<'py>,
+        limit: &Object<'py>,
     ) -> Result<Object<'py>, Stop> {
         let py = fan_out.py();
-        self.check_ready(now_ms, deadline_ms)?;
+        self.check_ready(py)?;
         let commands = fan_out.getattr(intern!(py, "commands"))?;
         let groups = if self.reads_from_replicas {
             self.router.bind(py).call_method1(intern!(py, "group_by_node"), (fan_out,))?
@@ -170,9 +165,7 @@ impl Transport {
         let (replies, binary) =
             (fan_out.getattr(intern!(py, "replies"))?, fan_out.getattr(intern!(py, "binary"))?);
         let resume = |started| {
-            self.twin
-                .bind(py)
-                .call_method1(intern!(py, "resume_all"), (fan_out, started, now_ms, deadline_ms))
+            self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, limit, started))
         };
         let failed =
             self.exchange(&shares, replies.cast()?, now_ms, |position| binary.contains(position), resume)?;
@@ -185,19 +178,20 @@ impl Transport {
         requests: &Object<'py>,
         session: &mut Option<Object<'py>>,
         now_ms: i64,
-        deadline_ms: &Object<'py>,
+        limit: &Object<'py>,
     ) -> Result<Object<'py>, Stop> {
         let py = requests.py();
-        self.check_ready(now_ms, deadline_ms)?;
-        let (commands, source) = (commands_of(requests)?, self.tokens.bind(py));
-        if needs_tokens(&commands, source)? {
+        self.check_ready(py)?;
+        let source = self.tokens.bind(py);
+        let commands = commands_of(requests, source.getattr(intern!(py, "covers_overwrites"))?.is_truthy()?)?;
+        if commands.iter().any(|command| command.needs_token) {
             let acquired = source.call_method1(intern!(py, "acquire"), (commands.len(),))?;
             *session = (!acquired.is_none()).then_some(acquired);
         }
         let shares = self.encode_by_primary(py, &commands, session.as_ref())?;
         let replies = PyList::new(py, commands.iter().map(|_| py.None()))?;
         let resume = |started| {
-            let args = (requests, session.take(), &replies, started, now_ms, deadline_ms);
+            let args = (requests, session.take(), &replies, started, now_ms, limit);
             self.twin.bind(py).call_method1(intern!(py, "resume_chunk"), args)
         };
         let outcome =
@@ -278,11 +272,9 @@ impl Transport {
         Ok(if unfinished.is_empty() { None } else { Some(resume(unfinished)?) })
     }
 
-    /// Checks that no node is known to be unresponsive, and that a blocking `recv` ends before the deadline.
-    fn check_ready(&self, now_ms: i64, deadline_ms: &Object<'_>) -> Result<(), Stop> {
-        let py = deadline_ms.py();
-        let has_time = deadline_ms.extract::<i64>().is_ok_and(|end_ms| end_ms >= now_ms + RECV_TIMEOUT_MS);
-        if !has_time || self.refresh.bind(py).getattr(intern!(py, "unresponsive"))?.is_truthy()? {
+    /// Checks that no node is known to be unresponsive.
+    fn check_ready(&self, py: Python<'_>) -> Result<(), Stop> {
+        if self.refresh.bind(py).getattr(intern!(py, "unresponsive"))?.is_truthy()? {
             return Err(Stop::Unsupported);
         }
         Ok(())

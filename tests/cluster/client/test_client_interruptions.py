@@ -26,7 +26,6 @@ from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
 from pycluster.client.connections.multiplexer import Call
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.client.protocol.resp import pack
-from pycluster.client.routing.batch import Batch
 
 CLIENT_DIRECTORY = client_package.__path__[0]
 
@@ -200,14 +199,6 @@ def test_interrupt_during_connect_or_retry_leaks_no_connection() -> None:
             if completed:
                 break
         assert step > 500
-
-
-def test_retries_still_back_off_after_an_interrupted_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Batch, "skip_backoff", lambda _: pytest.fail("an open client skipped a backoff"))
-    script = reply_sequence(*[b"-CLUSTERDOWN The cluster is down\r\n"] * 5, b"$1\r\nk\r\n")
-    with ScriptedServer(script) as server, Cluster(*server.address, timeout_s=30) as client:
-        client._executor._closing.set()  # an interrupted wait leaves this wakeup
-        assert client.get("k") == b"k"
 
 
 def test_signal_interrupts_a_blocked_read_immediately() -> None:

@@ -26,6 +26,7 @@ from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.steps.steps import read_request, write_request
 from pycluster.client.routing import circuit_breaker
 from pycluster.client.routing.circuit_breaker import RetryBudget
+from pycluster.client.time_limit import TimeLimit
 
 BUDGET = RetryBudget(700, 2)
 GOOD, BAD = "{bar}", "{foo}"
@@ -176,12 +177,11 @@ def test_pattern_deletion_skips_only_the_failed_shard(shards: Any, method: str, 
 
 
 def test_failed_connection_leaves_the_next_node_its_time() -> None:
-    pool = Mock()
-    pool.acquire.side_effect = DeadlineExceededError("the reply", None, maybe_executed=False)
-    for latest_ms in (5_000, 0):
-        trips = [RoundTrip(Address("127.0.0.1", port), b"PING\r\n", b"\1", []) for port in (1, 2)]
-        run_round_trips(trips, lambda _address: pool, 0, 1_000, latest_ms)
-    assert [each.kwargs["deadline_ms"] for each in pool.acquire.mock_calls] == [1_000, 1_500, 1_000, 1_000]
+    pool, limit = Mock(), TimeLimit(0, 1_000, 5_000)
+    pool.acquire.side_effect = limit.timeout_error("a new connection", None, 500, maybe_executed=False)
+    trips = [RoundTrip(Address("127.0.0.1", port), b"PING\r\n", b"\1", []) for port in (1, 2, 3)]
+    run_round_trips(trips, lambda _address: pool, 0, limit)
+    assert [each.args[-1].silence_ms for each in pool.acquire.mock_calls] == [1_000, 1_000, 500]
 
 
 def test_failed_tag_read_trips_the_breaker_of_the_tags_shard(shards: Any) -> None:

@@ -6,7 +6,14 @@ from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
-from pycluster.client.protocol.command_table import READ, WRITE, Access
+from pycluster.client.protocol.command_table import (
+    IDEMPOTENT,
+    OVERWRITING_COMMANDS,
+    READ,
+    WRITE,
+    Access,
+    command_name,
+)
 from pycluster.client.protocol.resp import Argument, encode, pack, pack_all
 from pycluster.client.slots import key_slot, plain_key_slots
 
@@ -58,6 +65,19 @@ class RequestFields(Generic[R]):
         self.use_token = use_token
         self.spans_shards = spans_shards
 
+    def needs_token(self, covers_overwrites: bool = False) -> bool:
+        """Return whether the command gets a token. Without a key, a retry could reach another shard."""
+        if self.access is WRITE if self.use_token is None else self.use_token:
+            return self.key is not None
+        return covers_overwrites and self.is_overwrite()
+
+    def is_overwrite(self) -> bool:
+        """Return whether the command is an idempotent write, which needs a token to be linearizable."""
+        if self.access is not IDEMPOTENT or self.use_token is False or self.key is None:
+            return False
+        name = self.args[0]
+        return (name.upper() if type(name) is str else command_name(self.args)) in OVERWRITING_COMMANDS
+
 
 def pack_requests(operations: list[Any], request_type: type[Any]) -> PackedRequests | None:
     """Encode the operations of a pipeline and compute their slots.
@@ -78,8 +98,7 @@ def pack_requests(operations: list[Any], request_type: type[Any]) -> PackedReque
             binary.append(position)
         if request.decode is not None:
             decoders[position] = request.decode
-        if request.access is WRITE if request.use_token is None else request.use_token:
-            token_count += request.key is not None
+        token_count += request.needs_token()
     keys = [request.key for request in operations]
     slots: Sequence[int | None]
     try:
@@ -104,8 +123,7 @@ def pack_chunk(requests: Sequence[Any], bytes_max: int) -> tuple[PackedCommands,
         else:
             payload = pack(request.args)
             slots.append(None if request.key is None else key_slot(encode(request.key)))
-            if request.access is WRITE if request.use_token is None else request.use_token:
-                token_count += request.key is not None
+            token_count += request.needs_token()
             is_plain = is_plain and request.decode is None and request.noscript_fallback is None
         payloads.append(payload)
         if request.key is not None and request.use_token is not False:

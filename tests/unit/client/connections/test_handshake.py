@@ -13,6 +13,7 @@ from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
 from pycluster.client.options import ClientOptions, ReadFrom
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime.member_login import INTERNAL_USER, NONCE_DIGITS
 
 NODE = Address("h", 1)
@@ -154,7 +155,7 @@ def test_handshake_reports_the_refusal_although_the_server_disconnects(is_async:
     def connect() -> object:
         if is_async:
             return asyncio.run(AsyncConnection._from_socket(client, NODE, options, timer))
-        return Connection._from_socket(client, NODE, options, timer)
+        return Connection._from_socket(client, NODE, options, TimeLimit.within(60_000))
 
     options = ClientOptions()
     timer = ConnectTimer(options.latency, 60_000, 120_000)

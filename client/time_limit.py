@@ -1,0 +1,79 @@
+"""The two limits of a call: how long a node may be silent, and when the call ends.
+
+A node's silence counts from the moment that a request has left this process, and restarts whenever a transfer
+makes progress. All other time, such as a wait for a connection or for the GIL, counts only towards the end.
+"""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+import attrs
+
+from pycluster.client.address import Address
+from pycluster.client.errors import DeadlineExceededError
+from pycluster.runtime import clock
+
+LimitFields: TypeAlias = tuple[int, int, int, bool, int]
+"""The arguments of a :class:`TimeLimit`. Most commands never wait, and a tuple is cheaper to build."""
+
+
+@attrs.define(eq=False)
+class TimeLimit:
+    """The limits of a call, or of one of its steps. Treat it as immutable.
+
+    Attributes:
+        start_ms: The start of the call, plus the time that failing nodes have already used up.
+        silence_ms: How long a node may be silent.
+        end_ms: The time at which the call's timeout expires.
+        is_fail_fast: Whether the caller has a fallback, and stops waiting when the circuit breaker opens.
+        block_ms: The part of ``silence_ms`` for which the commands themselves may block.
+    """
+
+    start_ms: int
+    silence_ms: int
+    end_ms: int
+    is_fail_fast: bool = False
+    block_ms: int = 0
+
+    @classmethod
+    def until(cls, end_ms: int) -> TimeLimit:
+        """Return a limit that starts now, and lets a node be silent until ``end_ms``."""
+        now_ms = clock.monotonic_ms()
+        return cls(now_ms, max(1, end_ms - now_ms), end_ms)
+
+    @classmethod
+    def within(cls, timeout_ms: int) -> TimeLimit:
+        """Like :meth:`until`, with a timeout."""
+        return cls.until(clock.monotonic_ms() + timeout_ms)
+
+    def deadline_ms(self, since_ms: int) -> int:
+        """Return when to stop waiting for a node that has been silent since ``since_ms``."""
+        return min(since_ms + self.silence_ms, self.end_ms)
+
+    def remaining_ms(self) -> int:
+        """Return how long to wait for a node whose silence starts now."""
+        return min(self.silence_ms, self.end_ms - clock.monotonic_ms())
+
+    def for_step(self, silence_ms: int, block_ms: int = 0) -> TimeLimit:
+        """Return the limit of a step that tolerates another length of silence."""
+        return TimeLimit(self.start_ms, max(1, silence_ms), self.end_ms, self.is_fail_fast, block_ms)
+
+    def after_silence(self, silent_ms: int) -> TimeLimit:
+        """Return the limit that remains after ``silent_ms`` of silence or backoff."""
+        silence_ms = max(1, self.silence_ms - silent_ms)
+        return TimeLimit(self.start_ms + silent_ms, silence_ms, self.end_ms, self.is_fail_fast, self.block_ms)
+
+    def timeout_error(
+        self, waited_for: str, address: Address | None, silent_ms: int, *, maybe_executed: bool
+    ) -> DeadlineExceededError:
+        """Return the error of a wait that has timed out after ``silent_ms`` of silence.
+
+        If the end of the call has cut the wait short, the timeout is local, unless the node was silent for
+        most of the call.
+        """
+        half_ms = max(1, (self.end_ms - self.start_ms + self.block_ms) // 2)
+        is_local = silent_ms < min(self.silence_ms, half_ms)
+        error = DeadlineExceededError(waited_for, address, maybe_executed=maybe_executed, is_local=is_local)
+        error._silent_ms = max(0, silent_ms)
+        return error
