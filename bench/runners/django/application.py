@@ -125,12 +125,18 @@ def collect(request: HttpRequest) -> HttpResponse:
     return HttpResponse()
 
 
+def cpu(request: HttpRequest) -> HttpResponse:
+    """Return the worker's CPU time in seconds."""
+    return HttpResponse(str(time.process_time()))
+
+
 urlpatterns = [
     path("page/<alias>", page),
     path("lap/<alias>", lap),
     path("tasks/<alias>/<int:count>", tasks),
     path("mixed/<alias>/<int:number>", mixed),
     path("collect", collect),
+    path("cpu", cpu),
     path("fill", fill),
 ]
 

@@ -17,16 +17,17 @@ from pycluster.bench.runners.django.site import Site, Times
 from pycluster.bench.servers import WAIT_TIMEOUT_S
 
 STEADY, PAUSE, THREADS, RESTRICTED = VARIANTS = ("steady", "pause", "threads", "restricted")
-TASKS, ASGI = CONCURRENT_LOADS = ("tasks", "asgi")
+TASKS, ASGI, WSGI = LOADS = ("tasks", "asgi", "wsgi")
 PAUSE_S, THREAD_COUNT, CONCURRENCY = 0.055, 8, 200
-REQUESTS_PER_CONNECTION = 2
+REQUESTS_PER_CONNECTION, WSGI_REQUESTS = 2, 40
+BASELINE = "baseline"
 RECONNECTING_LAPS = 1
-"""The laps of `RedisCache` in a concurrent load. It connects for each request, so a lap takes seconds."""
+"""The laps of `RedisCache` in one of the `LOADS`. It connects for each request, so a lap takes seconds."""
 
 
 @attrs.frozen
 class Case:
-    """One of the `CALLS` or `CONCURRENT_LOADS`, under one set of conditions."""
+    """One of the `CALLS` or `LOADS`, under one set of conditions."""
 
     name: str
     variant: str
@@ -70,28 +71,37 @@ def all_cases() -> Iterator[Case]:
             continue
         if not (case.is_async and case.variant == THREADS):
             yield case
-    for name, has_tls in itertools.product(CONCURRENT_LOADS, (False, True)):
+    for name, has_tls in itertools.product(LOADS, (False, True)):
         yield Case(name, STEADY, is_async=True, has_tls=has_tls)
 
 
-def measure(case: Case, site: Site, lap_count: int) -> Result:
-    """Run a warm-up and ``lap_count`` laps with each backend. Raises `BenchError`."""
-    is_concurrent = case.name in CONCURRENT_LOADS
-    run = _concurrent_lap if is_concurrent else _call_lap
-    laps: dict[str, list[Times]] = {backend: [] for backend in (OURS, *case.peers)}
+def measure(case: Case, site: Site, lap_count: int, baseline: Site | None = None) -> Result:
+    """Run a warm-up and ``lap_count`` laps with each backend. Raises `BenchError`.
+
+    ``baseline`` is a site with another commit's client, which replaces the peers.
+    """
+    is_load = case.name in LOADS
+    run = _load_lap if is_load else _call_lap
+    sites = {OURS: site, BASELINE: baseline} if baseline else dict.fromkeys((OURS, *case.peers), site)
+    laps: dict[str, list[Times]] = {backend: [] for backend in sites}
     order = list(laps)
-    if is_concurrent:
+    if is_load:
         site.get("fill")
     for turn in range(-1, lap_count):
         order.append(order.pop(0))
         for backend in order:
-            if is_concurrent and backend == REDIS and turn not in range(RECONNECTING_LAPS):
+            if is_load and backend == REDIS and turn not in range(RECONNECTING_LAPS):
                 continue
-            alias = cache_alias(backend, has_tls=case.has_tls, is_restricted=case.variant == RESTRICTED)
+            name = OURS if backend == BASELINE else backend
+            alias = cache_alias(name, has_tls=case.has_tls, is_restricted=case.variant == RESTRICTED)
             if turn >= 0:
-                laps[backend].append(run(case, site, alias))
+                laps[backend].append(run(case, sites[backend], alias))
             else:  # a single call after a pause would not connect to every shard
-                run(attrs.evolve(case, variant=STEADY) if case.variant == PAUSE else case, site, alias)
+                run(
+                    attrs.evolve(case, variant=STEADY) if case.variant == PAUSE else case,
+                    sites[backend],
+                    alias,
+                )
     return Result(laps)
 
 
@@ -104,15 +114,26 @@ def _call_lap(case: Case, site: Site, alias: str) -> Times:
     return site.lap(alias, call, is_async=case.is_async)
 
 
-def _concurrent_lap(case: Case, site: Site, alias: str) -> Times:
+def _load_lap(case: Case, site: Site, alias: str) -> Times:
     site.get("collect")
     if case.name == TASKS:
         return Times(**json.loads(site.get(f"tasks/{alias}/{CONCURRENCY}")))
-    site.get(f"mixed/{alias}/0")  # connects before the event loop is saturated
+    site.get(f"mixed/{alias}/0")  # connects before the measurement
+    if case.name == WSGI:
+        return _wsgi_lap(site, alias)
     try:
         return asyncio.run(asyncio.wait_for(_http_lap(site, alias), WAIT_TIMEOUT_S))
     except (OSError, EOFError) as exc:
         raise BenchError(f"a connection to the ASGI site failed with {alias}: {exc!r}") from exc
+
+
+def _wsgi_lap(site: Site, alias: str) -> Times:
+    """Request an async view, for which Django creates an event loop and a thread each time."""
+    cpu_start_s, start_s = float(site.get("cpu")), time.perf_counter()
+    for number in range(WSGI_REQUESTS):
+        site.get(f"mixed/{alias}/{number}")
+    elapsed_s, cpu_s = time.perf_counter() - start_s, float(site.get("cpu")) - cpu_start_s
+    return Times(elapsed_s * 1e6 / WSGI_REQUESTS, cpu_s * 1e6 / WSGI_REQUESTS)
 
 
 async def _http_lap(site: Site, alias: str) -> Times:

@@ -2,11 +2,13 @@
 
 import contextlib
 import datetime
+import functools
 import importlib.metadata
 import resource
 import subprocess
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import click
 
@@ -19,10 +21,11 @@ from pycluster.bench.runners.django.backends import running_caches
 from pycluster.bench.runners.django.calls import CALLS
 from pycluster.bench.runners.django.cases import (
     ASGI,
-    CONCURRENT_LOADS,
+    LOADS,
     STEADY,
     VARIANTS,
     Case,
+    Result,
     all_cases,
     measure,
 )
@@ -40,13 +43,15 @@ _VERSIONS_PROGRAM = (
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
-@click.argument("names", nargs=-1, type=click.Choice([*CALLS, *CONCURRENT_LOADS]))
+@click.argument("names", nargs=-1, type=click.Choice([*CALLS, *LOADS]))
 @click.option("--variant", "variants", type=click.Choice(VARIANTS), multiple=True, help="May be repeated.")
 @click.option("--tls/--no-tls", "has_tls", default=None, help="Measure only one transport.")
 @click.option("--async/--blocking", "is_async", default=None, help="Measure only one form of each method.")
 @click.option("--laps", type=click.IntRange(1), default=7, show_default=True, help="Laps per backend.")
 @click.option("--quick", is_flag=True, help="Measure only the steady variant, unless --variant is given.")
 @click.option("--publish", is_flag=True, help=f"Write the tables into {pages.PAGE}.")
+@click.option("--baseline", type=click.Path(exists=True, path_type=Path, resolve_path=True), hidden=True)
+@click.option("--baseline-name", default="baseline", hidden=True)
 def main(
     *,
     names: tuple[str, ...],
@@ -56,10 +61,13 @@ def main(
     laps: int,
     quick: bool,
     publish: bool,
+    baseline: Path | None,
+    baseline_name: str,
 ) -> None:
     """Compare the named calls, or all calls, with Django's Redis backend, django-vcache and pylibmc.
 
     The exit status is 1 if an elapsed time misses its floor. On a busy machine, rely on the CPU times.
+    With `--commit REV` as the first option, compare with that commit's client instead.
     """
     variants = variants or ((STEADY,) if quick else VARIANTS)
     cases = [
@@ -72,32 +80,47 @@ def main(
     ]
     if not cases:
         raise click.UsageError("no case matches this combination of calls and options")
-    if publish and cases != list(all_cases()):
+    if publish and (baseline or cases != list(all_cases())):
         raise click.UsageError("--publish needs all cases: omit the calls and the options that select cases")
+    results = {}
     try:
-        results = _measure_all(cases, laps)
+        for case, result in _measure_all(cases, laps, baseline):
+            results[case] = result
+            click.echo(
+                report.format_change(case, result, baseline_name)
+                if baseline
+                else report.format_result(case, result)
+            )
         if publish:
             _publish(results)
     except BenchError as exc:
         raise click.ClickException(str(exc)) from exc
+    if baseline:
+        return
     counts = Counter(report.verdict(case, results[case], peer) for case in cases for peer in case.peers)
     click.echo(f"Ratios: {counts['target']} at target, {counts['floor']} at floor, {counts['missed']} missed")
     if counts["missed"]:
         raise SystemExit(1)
 
 
-def _measure_all(cases: Sequence[Case], laps: int) -> report.Results:
+def _measure_all(cases: Sequence[Case], laps: int, baseline: Path | None) -> Iterator[tuple[Case, Result]]:
     # Under ASGI, the connections of `RedisCache` stay open until they are garbage-collected.
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    results, sites = {}, dict[bool, Site]()
     with running_caches(server_kind(VALKEY)) as caches, contextlib.ExitStack() as stack:
+
+        @functools.cache
+        def site(is_asgi: bool, checkout: Path | None) -> Site:
+            return stack.enter_context(
+                running_application(PYTHON, caches, is_asgi=is_asgi, checkout=checkout)
+            )
+
         for case in cases:
-            if (is_asgi := case.name == ASGI) not in sites:
-                sites[is_asgi] = stack.enter_context(running_application(PYTHON, caches, is_asgi=is_asgi))
-            results[case] = measure(case, sites[is_asgi], laps)
-            click.echo(report.format_result(case, results[case]))
-    return results
+            is_asgi = case.name == ASGI
+            yield (
+                case,
+                measure(case, site(is_asgi, None), laps, site(is_asgi, baseline) if baseline else None),
+            )
 
 
 def _publish(results: report.Results) -> None:

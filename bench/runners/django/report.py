@@ -9,6 +9,7 @@ from pycluster.bench.runners.django.backends import OURS, PYLIBMC, REDIS, VCACHE
 from pycluster.bench.runners.django.calls import CALLS
 from pycluster.bench.runners.django.cases import (
     ASGI,
+    BASELINE,
     CONCURRENCY,
     PAUSE,
     PAUSE_S,
@@ -17,6 +18,7 @@ from pycluster.bench.runners.django.cases import (
     TASKS,
     THREAD_COUNT,
     THREADS,
+    WSGI,
     Case,
     Result,
 )
@@ -28,7 +30,11 @@ FLOORS = {REDIS: 0.9, VCACHE: 1.25, PYLIBMC: 1.0}
 FLOOR_EXCEPTIONS = {("delete_many", REDIS): 1.2}
 TARGETS = {REDIS: 0.5, VCACHE: 0.8, PYLIBMC: 0.8}
 _PEERS = {REDIS: "`RedisCache`", VCACHE: "django-vcache"}
-_LOADS = {ASGI: f"ASGI site, {CONCURRENCY} connections", TASKS: f"{CONCURRENCY} tasks, without HTTP"}
+_LOADS = {
+    ASGI: f"ASGI site, {CONCURRENCY} connections",
+    TASKS: f"{CONCURRENCY} tasks, without HTTP",
+    WSGI: "Async view under WSGI",
+}
 _VARIANTS = {
     STEADY: "Consecutive calls",
     PAUSE: f"After a pause of {PAUSE_S * 1_000:.0f} ms",
@@ -51,6 +57,13 @@ def format_result(case: Case, result: Result) -> str:
         for peer in case.peers
     )
     return f"{case!s:43}{ours.elapsed_us:6.0f} us (CPU {ours.cpu_us:4.0f})  {'  '.join(ratios)}".rstrip()
+
+
+def format_change(case: Case, result: Result, baseline_name: str) -> str:
+    """Format a comparison with another commit as one line."""
+    ours = result.median(OURS)
+    ratios = f"{result.ratio(BASELINE):.2f}x (CPU {result.ratio(BASELINE, of_cpu=True):.2f}x)"
+    return f"{case!s:43}{ours.elapsed_us:6.0f} us (CPU {ours.cpu_us:4.0f})  {baseline_name} {ratios}"
 
 
 def render(results: Results) -> str:

@@ -114,8 +114,13 @@ def running_site(kind: ServerKind, deployment: Deployment) -> Iterator[Site]:
 
 
 @contextlib.contextmanager
-def running_application(python: str, caches: Mapping[str, Any], *, is_asgi: bool = False) -> Iterator[Site]:
-    """Run one worker of uvicorn, or one synchronous worker of gunicorn. Raises `BenchError`."""
+def running_application(
+    python: str, caches: Mapping[str, Any], *, is_asgi: bool = False, checkout: Path | None = None
+) -> Iterator[Site]:
+    """Run one worker of uvicorn, or one synchronous worker of gunicorn. Raises `BenchError`.
+
+    With ``checkout``, the application imports the client from that built checkout.
+    """
     port = find_free_port_range(1)
     if is_asgi:
         argv = [python, "-m", "uvicorn", "--host=127.0.0.1", f"--port={port}", "--no-access-log"]
@@ -129,6 +134,9 @@ def running_application(python: str, caches: Mapping[str, Any], *, is_asgi: bool
     with temporary_directory() as directory:
         shutil.copy(Path(__file__).with_name("application.py"), directory)
         (directory / "caches.json").write_text(json.dumps(caches))
+        if checkout is not None:
+            folders = [str(checkout), str(checkout / "package")]
+            (directory / "pycluster.py").write_text(f"__path__ = {folders!r}\n")
         # All instances would share one control socket. Versions without that socket ignore the setting.
         (directory / "gunicorn.conf.py").write_text("control_socket_disable = True\n")
         with running_process("the Django site", argv, is_ready, core=None, directory=directory) as pid:
