@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from pycluster.chaos.matrix.workloads.base import Workload
+from pycluster.chaos.matrix.workloads.busy import BusyApplication
 from pycluster.chaos.matrix.workloads.caches import Guards, TaggedCaches
 from pycluster.chaos.matrix.workloads.compression import CompressedCache
 from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
@@ -31,6 +32,7 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "scripts": Scripts,
     "caches": TaggedCaches,
     "guards": Guards,
+    "busy": BusyApplication,
     "compressed": CompressedCache,
     "memory": FullCache,
     "postgres": FollowedRows,
