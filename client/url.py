@@ -16,34 +16,37 @@ from pycluster.client.options import ReadFrom
 
 URL_SEPARATOR: Final = re.compile(r"\s*[;,]\s*(?=rediss?://)")
 
-_BOOLEANS = {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}
+_BOOLEANS = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(
+    ("0", "false", "no", "off"), False
+)
 
 
-def _parse_bool(text: str) -> bool:
+def parse_bool(text: str) -> bool:
+    """Parse a boolean setting. Raises ValueError."""
     try:
         return _BOOLEANS[text.lower()]
     except KeyError:
         raise ValueError(f"{text!r} is not a boolean: use true or false") from None
 
 
-_QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
+SETTING_PARSERS: dict[str, Callable[[str], Any]] = {
     "client_name": str,
     "protocol": int,
     "timeout_s": float,
     "connect_timeout_s": float,
     "pool_size_max": int,
     "retries_max": int,
-    "retry_lost_writes": _parse_bool,
-    "idempotency_tokens": _parse_bool,
+    "retry_lost_writes": parse_bool,
+    "idempotency_tokens": parse_bool,
     "read_from": ReadFrom,
     "zone": str,
     "pipeline_depth_max": int,
-    "unix_sockets": _parse_bool,
-    "decode_responses": _parse_bool,
+    "unix_sockets": parse_bool,
+    "decode_responses": parse_bool,
     "socket_timeout": float,
     "socket_connect_timeout": float,
     "max_connections": int,
-    "read_from_replicas": _parse_bool,
+    "read_from_replicas": parse_bool,
     "db": int,
     "ssl_ca_certs": str,
     "ssl_ca_path": str,
@@ -51,8 +54,9 @@ _QUERY_SETTINGS: dict[str, Callable[[str], Any]] = {
     "ssl_certfile": str,
     "ssl_keyfile": str,
     "ssl_cert_reqs": parse_verify_mode,
-    "ssl_check_hostname": _parse_bool,
+    "ssl_check_hostname": parse_bool,
 }
+"""The parser for the text of each setting that a URL's query can contain."""
 
 
 @attrs.frozen
@@ -128,10 +132,10 @@ def _parse_database(path: str) -> int:
 def _query_settings(query: str) -> dict[str, Any]:
     settings: dict[str, Any] = {}
     for name, text in parse_qsl(query, keep_blank_values=True):
-        if name not in _QUERY_SETTINGS:
-            raise ValueError(f"unknown setting {name!r}; valid settings are {', '.join(_QUERY_SETTINGS)}")
+        if name not in SETTING_PARSERS:
+            raise ValueError(f"unknown setting {name!r}; valid settings are {', '.join(SETTING_PARSERS)}")
         try:
-            settings["database" if name == "db" else name] = _QUERY_SETTINGS[name](text)
+            settings["database" if name == "db" else name] = SETTING_PARSERS[name](text)
         except ValueError as exc:
             raise ValueError(f"invalid value for {name}: {exc}") from exc
     return settings

@@ -160,7 +160,7 @@ def pycluster_apis(host: str, port: int, is_async: bool) -> list[Api]:
     async def load_nothing_async(_keys: Any) -> dict[str, int]:
         return {}
 
-    load_nothing = load_nothing_async if is_async else lambda _keys: {}
+    load_nothing: Any = load_nothing_async if is_async else lambda _keys: {}
     return [
         Api(
             name="client",

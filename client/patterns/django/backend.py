@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import datetime
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from django.conf import settings as site
 from django.core.cache.backends.base import (
@@ -19,6 +18,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.cache.switch import is_switched_off
+from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
@@ -28,7 +28,7 @@ from pycluster.client.patterns.django.key_pattern import (
     infer_hashed_key_pattern,
     infer_key_pattern,
 )
-from pycluster.client.patterns.django.options import parse_options, split_location
+from pycluster.client.patterns.django.options import parse_options, parse_text, split_location
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
@@ -50,10 +50,11 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def __init__(self, location: str | list[str], params: dict[str, Any]) -> None:
         super().__init__(params)
+        self._params = params
         options = parse_options(location, self.key_prefix, params.get("OPTIONS", {}))
         self.enabled = options.enabled and not is_switched_off()
         self._ignore_exceptions = (
-            getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
+            parse_text("IGNORE_EXCEPTIONS", getattr(site, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False))
             if options.ignore_exceptions is None
             else options.ignore_exceptions
         )
@@ -69,25 +70,33 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """Run the steps of a pattern that is built on this cache, such as ``Database``."""
         return CLIENTS.blocking_driver(self._config).run(steps)
 
-    def _run(self, key: str, steps: Steps[R], fallback: R) -> R:
+    def _run(
+        self, key: str, steps: Steps[R], fallback: R, invalidations: int = 0, *, is_admission: bool = False
+    ) -> R:
         """Run ``steps``. Return ``fallback`` if the cache is disabled, or if the cluster is unavailable and
-        ``ignore_exceptions`` is set. See :meth:`OutagePolicy.run_with_fallback` for ``key``.
+        ``ignore_exceptions`` is set. See :meth:`OutagePolicy.run_with_fallback` for the other arguments.
         """
         if not self.enabled:
             return fallback
         driver = self._driver or self._find_driver()
         if self._ignore_exceptions:
             policy = OutagePolicy(driver.client.breaker, "allow")
-            steps = policy.run_with_fallback(key, steps, lambda _: fallback)
+            steps = policy.run_with_fallback(
+                key, steps, lambda _: fallback, invalidations, is_admission=is_admission
+            )
         return driver.run(steps)
 
-    async def _arun(self, key: str, steps: Steps[R], fallback: R) -> R:
+    async def _arun(
+        self, key: str, steps: Steps[R], fallback: R, invalidations: int = 0, *, is_admission: bool = False
+    ) -> R:
         if not self.enabled:
             return fallback
         driver = CLIENTS.async_driver(self._config)
         if self._ignore_exceptions:
             policy = OutagePolicy(driver.client.breaker, "allow")
-            steps = policy.run_with_fallback(key, steps, lambda _: fallback)
+            steps = policy.run_with_fallback(
+                key, steps, lambda _: fallback, invalidations, is_admission=is_admission
+            )
         return await driver.run(steps)
 
     def _find_driver(self) -> BlockingDriver:
@@ -104,8 +113,12 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         try:
             yield
         except ClusterError as exc:
-            if not (self._ignore_exceptions and assess_failure(exc).falls_back):
+            if not self._ignores(exc):
                 raise
+
+    def _ignores(self, error: ClusterError) -> bool:
+        """Return whether ``ignore_exceptions`` suppresses an error."""
+        return bool(self._ignore_exceptions and assess_failure(error).falls_back)
 
     def _ttl_ms(self, timeout: Any) -> int | None:
         """Convert a Django timeout to a TTL. None means no expiry, and 0 means that the value is not
@@ -115,9 +128,13 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             timeout = self.default_timeout
         if type(timeout) is int and timeout > 0:
             return timeout * 1_000
-        if isinstance(timeout, datetime.timedelta):
-            timeout = timeout.total_seconds()
-        return None if timeout is None else max(0, round(timeout * 1_000))
+        return None if timeout is None else max(0, round(to_seconds(timeout) * 1_000))
+
+    def _with_prefix(self, prefix: str | None) -> Self:
+        """Return a backend whose ``KEY_PREFIX`` is ``prefix``, or this backend for None."""
+        if prefix is None:
+            return self
+        return type(self)(self._config.urls, {**self._params, "KEY_PREFIX": prefix})
 
     def validate_key(self, key: Any) -> None:
         # Django's check is slow, so it sees only the keys that it may warn about.
@@ -180,7 +197,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def _make_scan_pattern(self, pattern: str, version: int | None) -> str:
         prefix, suffix = self._key_affixes(version)
-        return escape_glob(prefix) + pattern + escape_glob(suffix)
+        return f"{escape_glob(prefix)}{pattern}{escape_glob(suffix)}"
 
     def _scan(self, pattern: str, itersize: int | None, type: str | None = None) -> Iterator[str]:
         """Yield the keys that match ``pattern``. With ``ignore_exceptions``, yield nothing during an

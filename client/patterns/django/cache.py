@@ -9,9 +9,11 @@ from typing import Any
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
-from pycluster.client.errors import WrongTypeError
+from pycluster.client.errors import ClusterError, WrongTypeError
+from pycluster.client.patterns.django.arguments import seconds_until, to_seconds
 from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
 from pycluster.client.patterns.django.clients import CLIENTS
+from pycluster.client.patterns.django.deletion import is_lock_state, may_be_lock_state
 from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
 from pycluster.client.patterns.freshness.loads import process_loads
@@ -19,7 +21,6 @@ from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
-from pycluster.runtime import clock
 
 
 class ClusterCache(CachingBackend):
@@ -36,13 +37,27 @@ class ClusterCache(CachingBackend):
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
-        return self._run(name, self._values.add(name, value, self._ttl_ms(timeout)), True)
+        try:
+            return self._run(
+                name, self._values.add(name, value, self._ttl_ms(timeout)), True, is_admission=True
+            )
+        except ClusterError as exc:
+            if not self._ignores(exc):
+                raise
+            return False  # a local timeout must not admit a caller that uses `add` as a lock
 
     async def aadd(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.add(name, value, self._ttl_ms(timeout)), True)
+        try:
+            return await self._arun(
+                name, self._values.add(name, value, self._ttl_ms(timeout)), True, is_admission=True
+            )
+        except ClusterError as exc:
+            if not self._ignores(exc):
+                raise
+            return False
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self.make_and_validate_key(key, version=version)
@@ -103,8 +118,9 @@ class ClusterCache(CachingBackend):
         :meth:`invalidate` for ``tags``.
         """
         name = self.make_and_validate_key(key, version=version)
-        steps = self._values.set({name: value}, self._ttl_ms(timeout), self._ignore_exceptions, tags, nx, xx)
-        return self._run(name, steps, False)
+        ttl_ms = self._ttl_ms(timeout)
+        steps = self._values.set({name: value}, ttl_ms, self._ignore_exceptions, tags, nx, xx)
+        return self._run(name, steps, False, ttl_ms == 0 and not nx)
 
     async def aset(
         self,
@@ -119,8 +135,9 @@ class ClusterCache(CachingBackend):
     ) -> bool:
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
-        steps = self._values.set({name: value}, self._ttl_ms(timeout), self._ignore_exceptions, tags, nx, xx)
-        return await self._arun(name, steps, False)
+        ttl_ms = self._ttl_ms(timeout)
+        steps = self._values.set({name: value}, ttl_ms, self._ignore_exceptions, tags, nx, xx)
+        return await self._arun(name, steps, False, ttl_ms == 0 and not nx)
 
     def get_or_set(
         self,
@@ -170,36 +187,40 @@ class ClusterCache(CachingBackend):
         return await self.aget(key, value, version)
 
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        """Move a value to another version, together with its TTL and tags. Return the new version."""
         old: int = self.version if version is None else version
         name, new_name = (self.make_and_validate_key(key, version=one) for one in (old, old + delta))
-        if not self._run(name, self._values.move(name, new_name, self._ttl_ms(DEFAULT_TIMEOUT)), False):
+        if not self._run(name, self._values.move(name, new_name), False):
             raise ValueError(f"Key '{key}' not found")
         return old + delta
 
     async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         old: int = self.version if version is None else version
         name, new_name = (self.make_and_validate_key(key, version=one) for one in (old, old + delta))
-        if not await self._arun(
-            name, self._values.move(name, new_name, self._ttl_ms(DEFAULT_TIMEOUT)), False
-        ):
+        if not await self._arun(name, self._values.move(name, new_name), False):
             raise ValueError(f"Key '{key}' not found")
         return old + delta
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.touch(name, self._ttl_ms(timeout)), False)
+        ttl_ms = self._ttl_ms(timeout)
+        return self._run(name, self._values.touch(name, ttl_ms), False, ttl_ms == 0)
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.touch(name, self._ttl_ms(timeout)), False)
+        ttl_ms = self._ttl_ms(timeout)
+        return await self._arun(name, self._values.touch(name, ttl_ms), False, ttl_ms == 0)
 
-    def delete(self, key: Any, version: int | None = None) -> bool:
+    def delete(self, key: Any, version: int | None = None, prefix: str | None = None) -> bool:
+        """Delete a key and return whether it existed. ``prefix`` replaces ``KEY_PREFIX``."""
+        if prefix is not None:
+            return self._with_prefix(prefix).delete(key, version)
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.delete_one(name), False)
+        return self._run(name, self._values.delete_one(name), False, 1)
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.delete_one(name), False)
+        return await self._arun(name, self._values.delete_one(name), False, 1)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
@@ -217,9 +238,12 @@ class ClusterCache(CachingBackend):
         name = self.make_and_validate_key(key, version=version)
         return await self._arun(name, self._values.exists(name), False)
 
-    def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+    def incr(
+        self, key: Any, delta: int = 1, version: int | None = None, *, ignore_key_check: bool = False
+    ) -> int:
+        """Increment a 64-bit integer. A missing key raises ValueError, unless ``ignore_key_check`` is set."""
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.increment(name, delta), delta)
+        return self._run(name, self._values.increment(name, delta, ignore_key_check), delta)
 
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         name = self.make_and_validate_key(key, version=version)
@@ -230,24 +254,29 @@ class ClusterCache(CachingBackend):
     ) -> list[Any]:
         unstored = self._make_full_keys(data, version)
         values = {name: data[key] for name, key in unstored.items()}
-        steps = self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions, unstored=unstored)
-        return [] if self._run("", steps, not self.enabled) else list(unstored.values())
+        ttl_ms = self._ttl_ms(timeout)
+        steps = self._values.set(values, ttl_ms, self._ignore_exceptions, unstored=unstored)
+        is_stored = self._run("", steps, not self.enabled, len(values) if ttl_ms == 0 else 0)
+        return [] if is_stored else list(unstored.values())
 
     async def aset_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
         unstored = self._make_full_keys(data, version)
         values = {name: data[key] for name, key in unstored.items()}
-        steps = self._values.set(values, self._ttl_ms(timeout), self._ignore_exceptions, unstored=unstored)
-        return [] if await self._arun("", steps, not self.enabled) else list(unstored.values())
+        ttl_ms = self._ttl_ms(timeout)
+        steps = self._values.set(values, ttl_ms, self._ignore_exceptions, unstored=unstored)
+        is_stored = await self._arun("", steps, not self.enabled, len(values) if ttl_ms == 0 else 0)
+        return [] if is_stored else list(unstored.values())
 
-    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> int:
+        """Delete keys, and return how many existed."""
         names = self._make_full_keys(keys, version)
-        self._run("", self._values.delete(names), None)
+        return sum(self._run("", self._values.delete(names, self._ignore_exceptions), [], len(names)))
 
-    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> int:
         names = self._make_full_keys(keys, version)
-        await self._arun("", self._values.delete(names), None)
+        return sum(await self._arun("", self._values.delete(names, self._ignore_exceptions), [], len(names)))
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""
@@ -276,6 +305,8 @@ class ClusterCache(CachingBackend):
         prefix, suffix = self._key_affixes(version)
         self._check_no_hashed_keys(version)
         for name in self._scan(self._make_scan_pattern(search, version), itersize):
+            if may_be_lock_state(name) and self._run(name, is_lock_state(self._values, name), True):
+                continue
             if not is_part_key(name):
                 yield name.removeprefix(prefix).removesuffix(suffix)
 
@@ -287,11 +318,22 @@ class ClusterCache(CachingBackend):
         prefix, suffix = self._key_affixes(version)
         await self._acheck_no_hashed_keys(version)
         async for name in self._ascan(self._make_scan_pattern(search, version), itersize):
+            if may_be_lock_state(name) and await self._arun(name, is_lock_state(self._values, name), True):
+                continue
             if not is_part_key(name):
                 yield name.removeprefix(prefix).removesuffix(suffix)
 
-    def delete_pattern(self, pattern: str, version: int | None = None, itersize: int | None = None) -> int:
+    def delete_pattern(
+        self,
+        pattern: str,
+        version: int | None = None,
+        itersize: int | None = None,
+        *,
+        prefix: str | None = None,
+    ) -> int:
         """Delete the keys that match a pattern, such as ``"user:7:*"``, except locks. Return their number."""
+        if prefix is not None:
+            return self._with_prefix(prefix).delete_pattern(pattern, version, itersize)
         deleted = self._delete_matching(self._make_scan_pattern(pattern, version), itersize)
         self._check_no_hashed_keys(version)
         return deleted
@@ -308,20 +350,17 @@ class ClusterCache(CachingBackend):
         """Set a key's TTL and return whether the key exists."""
         return self.touch(key, timeout, version)
 
-    def pexpire(self, key: Any, timeout: int, version: int | None = None) -> bool:
+    def pexpire(self, key: Any, timeout: int | datetime.timedelta, version: int | None = None) -> bool:
         """Like :meth:`expire`, but in milliseconds."""
-        return self.touch(key, timeout / 1_000, version)
+        return self.touch(key, to_seconds(timeout, 1_000), version)
 
     def expire_at(self, key: Any, when: float | datetime.datetime, version: int | None = None) -> bool:
         """Like :meth:`expire`, but with an absolute time: a Unix timestamp in seconds, or a datetime."""
-        at_s = when.timestamp() if isinstance(when, datetime.datetime) else when
-        return self.touch(key, (int(at_s * 1_000) - clock.unix_ms()) / 1_000, version)
+        return self.touch(key, seconds_until(when), version)
 
     def pexpire_at(self, key: Any, when: float | datetime.datetime, version: int | None = None) -> bool:
         """Like :meth:`expire_at`, but the Unix timestamp is in milliseconds."""
-        return self.expire_at(
-            key, when if isinstance(when, datetime.datetime) else when / 1_000, version=version
-        )
+        return self.touch(key, seconds_until(when, 1_000), version)
 
     def persist(self, key: Any, version: int | None = None) -> bool:
         """Remove a key's expiry and return whether the key exists."""
@@ -354,24 +393,28 @@ class ClusterCache(CachingBackend):
         outage: InOutage = "raise",
         *,
         blocking: bool = True,
-        **_: Any,
+        thread_local: bool = True,
+        **others: Any,
     ) -> CacheLock:
         """Return a lock, for use in a ``with`` block or with ``acquire`` and ``release``.
 
         Args:
             key: The lock's name.
             version: The key version, as for cached values.
-            timeout: The maximum time the lock is held. If None, it is renewed until the block exits.
-            blocking_timeout: How long to wait for the lock. ``acquire()`` then raises LockTimeoutError,
-                unlike in django-redis. ``acquire(blocking_timeout=...)`` returns False instead.
+            timeout: The maximum time the lock is held. If None, it is renewed until it is released, or until
+                the thread or process that holds it exits.
+            blocking_timeout: How long to wait for the lock, or None for no limit. ``acquire()`` then raises
+                LockTimeoutError, unlike in django-redis. ``acquire(blocking_timeout=...)`` returns False.
             outage: The behaviour while the cluster is unavailable: "allow" continues without the lock,
                 "refuse" acts as if another caller held it, and "raise" raises the error.
             blocking: If False and the lock is held, ``acquire()`` returns False and a ``with`` block raises
                 LockTimeoutError, both immediately.
-            _: Other django-redis arguments, which are ignored.
+            thread_local: If False, another thread can extend and release the lock through this object.
+            others: ``sleep`` has no effect, because a release wakes the waiters. Any other argument warns.
         """
         name = self.make_and_validate_key(key, version=version)
-        return CacheLock(self._client, name, **lock_settings(timeout, blocking, blocking_timeout, outage))
+        settings = lock_settings(timeout, blocking_timeout, others)
+        return CacheLock(self._client, name, blocking, thread_local, outage=outage, **settings)
 
     def alock(
         self,
@@ -382,12 +425,14 @@ class ClusterCache(CachingBackend):
         outage: InOutage = "raise",
         *,
         blocking: bool = True,
-        **_: Any,
+        thread_local: bool = True,
+        **others: Any,
     ) -> AsyncCacheLock:
         """Like :meth:`lock`, but for an ``async with`` block."""
         name = self.make_and_validate_key(key, version=version)
+        settings = lock_settings(timeout, blocking_timeout, others)
         return AsyncCacheLock(
-            self._aclient, name, **lock_settings(timeout, blocking, blocking_timeout, outage)
+            self._aclient, self._client, name, blocking, thread_local, outage=outage, **settings
         )
 
 

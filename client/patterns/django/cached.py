@@ -82,12 +82,12 @@ class CachingBackend(Backend):
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
         invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        self._run("", self._values.invalidate(invalid), None)
+        self._run("", self._values.invalidate(invalid), None, len(invalid.keys))
 
     async def ainvalidate(self, tag: str, *tags: str) -> None:
         """Async version of :meth:`invalidate`."""
         invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        await self._arun("", self._values.invalidate(invalid), None)
+        await self._arun("", self._values.invalidate(invalid), None, len(invalid.keys))
 
 
 class DjangoCached(DecoratedFunction, Generic[P, R]):
@@ -129,12 +129,12 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
         """Delete the cached result for these arguments. A result that is being computed is not stored."""
         name = self._backend.make_key(self.key(*args, **kwargs))
-        self._backend._run(name, self._backend._values.delete([name]), 0)
+        self._backend._run(name, self._backend._values.delete([name]), 0, 1)
 
     async def ainvalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
         """Async version of :meth:`invalidate`."""
         name = self._backend.make_key(self.key(*args, **kwargs))
-        await self._backend._arun(name, self._backend._values.delete([name]), 0)
+        await self._backend._arun(name, self._backend._values.delete([name]), 0, 1)
 
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...

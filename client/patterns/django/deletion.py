@@ -16,6 +16,7 @@ from pycluster.client.patterns.django.plain_values import (
     is_integer,
     is_lock_token,
 )
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request
@@ -30,6 +31,7 @@ MIGRATION_WAIT_MS: Final = 30_000
 """How long a batch waits for a key-by-key migration that separates a key from its lock marker."""
 _MIGRATION_POLL_MS: Final = 100
 _MATCH_FENCE_KEY: Final = re.compile(rb".*\{.+\}.*:fence", re.DOTALL).fullmatch
+_MATCH_LOCK_SUFFIX: Final = re.compile(r".*\{.+\}.*:(?:held|fence|free|turn)", re.DOTALL).fullmatch
 _FENCING_TOKEN_DIGITS: Final = 16
 _MARKER_PREFIX: Final = MARKER_PREFIX.encode()
 
@@ -83,9 +85,11 @@ class KeyDeletion:
     def delete_from_available_shards(self, breaker: CircuitBreaker) -> Steps[None]:
         """Scan each shard separately, so that an outage drops only the deletions of the failed shards."""
         yield from is_available(breaker, self.glob)  # a probe also loads the slot table
-        for shard_key in breaker.shard_keys():
+        if not (shard_keys := breaker.shard_keys()):
+            record_dropped(1, "no node of the cluster is reachable")
+        for shard_key in shard_keys:
             steps = self._delete_from_shard(shard_key)
-            yield from OutagePolicy(breaker, "allow").run_with_fallback(shard_key, steps, lambda _: None)
+            yield from OutagePolicy(breaker, "allow").run_with_fallback(shard_key, steps, lambda _: None, 1)
 
     def _delete_from_shard(self, shard_key: str) -> Steps[None]:
         self._matched, self._unmatched = [], []  # left by a failed scan
@@ -131,10 +135,21 @@ class KeyDeletion:
         return self._deleted
 
 
+def may_be_lock_state(key: str) -> bool:
+    """Return whether a key is named like an auxiliary key of a lock whose name has a hash tag."""
+    return "}" in key and _MATCH_LOCK_SUFFIX(key) is not None
+
+
+def is_lock_state(values: PlainValues, key: str) -> Steps[bool]:
+    """Return whether a key that :func:`may_be_lock_state` accepts holds no cached value."""
+    (start,) = yield from values.read_starts([key])
+    return _may_be_lock(key, start)
+
+
 def _may_be_lock(key: str, start: bytes | None) -> bool:
     """Return whether a key holds a lock's token, or is missing: a released lock may be acquired again."""
     if start is None:
-        return False
+        return may_be_lock_state(key)
     if is_integer(start):
         return len(start) == _FENCING_TOKEN_DIGITS and _MATCH_FENCE_KEY(encode(key)) is not None
     return not start or start.startswith(_MARKER_PREFIX) or is_lock_token(start)

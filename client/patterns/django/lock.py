@@ -2,116 +2,189 @@
 
 from __future__ import annotations
 
-import threading
+import contextlib
+import warnings
+from collections.abc import Mapping
+from types import SimpleNamespace
 from typing import Any, Final
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
+from pycluster.client.connections.gevent_support import ThreadLocal
+from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
-from pycluster.client.patterns.locks.lock import ACQUIRE_TIMEOUT_DEFAULT_S, AsyncLock, Lock
-from pycluster.client.patterns.locks.locking import Held
-from pycluster.client.patterns.steps.outages import InOutage
+from pycluster.client.patterns.locks.lock import AsyncLock, Lock, start_renewal, stop_renewal
+from pycluster.client.patterns.locks.locking import Held, LockSteps
+from pycluster.client.patterns.steps.durations import SECONDS_MAX
+from pycluster.client.patterns.steps.steps import Steps
 from pycluster.runtime import clock
 
 LOCK_TTL_DEFAULT_S: Final = 10.0
+_WAIT_S_MAX: Final = SECONDS_MAX - 1
+
+_thread_state: Final = ThreadLocal()
 
 
-def lock_settings(
-    timeout: float | None, blocking: bool, blocking_timeout: float | None, outage: InOutage
-) -> dict[str, Any]:
-    """Translate django-redis lock arguments to `CacheLock` arguments."""
+def lock_settings(timeout: Any, blocking_timeout: Any, others: Mapping[str, Any]) -> dict[str, Any]:
+    """Translate django-redis lock arguments to `Lock` arguments, and warn about the unsupported ones."""
+    # A release wakes the waiters, so they need no `sleep` between attempts.
+    if ignored := others.keys() - {"sleep", *(["client"] if others.get("client") is None else [])}:
+        message = f"ignoring unsupported lock arguments: {', '.join(sorted(ignored))}"
+        warnings.warn(message, RuntimeWarning, stacklevel=3)
     return {
-        "blocking": blocking,
-        "ttl": LOCK_TTL_DEFAULT_S if timeout is None else timeout,
-        "renew": timeout is None,
-        "wait": ACQUIRE_TIMEOUT_DEFAULT_S if blocking_timeout is None else blocking_timeout,
-        "outage": outage,
+        "ttl": to_seconds(timeout) if timeout else LOCK_TTL_DEFAULT_S,
+        "renew": not timeout,
+        "wait": _WAIT_S_MAX if blocking_timeout is None else _wait_s(blocking_timeout),
     }
 
 
-class _ThreadLocalLockState(threading.local):
-    """Thread-local record of a lock acquired outside a ``with`` block."""
+def _wait_s(blocking_timeout: Any) -> float:
+    return min(max(to_seconds(blocking_timeout), 0), _WAIT_S_MAX)
 
-    held: Held | None = None
 
-    def get(self, name: str, action: str) -> Held:
-        """Return the lock held by this thread. Raises LockError if there is none."""
-        if self.held is None:
-            raise LockError(name, f"is not held by this caller and cannot be {action}")
-        return self.held
+class _Ownership:
+    """Records which acquisition a lock object stands for, because the django-redis API passes no `Held`.
 
-    def is_held(self) -> bool:
-        """Return whether this thread still holds the lock."""
+    Args:
+        steps: The lock's steps.
+        blocking: The default of ``acquire``.
+        thread_local: Whether each thread has its own record.
+        renewing_client: The client that renews the lock outside a block, or None if the lock has a timeout.
+    """
+
+    def __init__(
+        self, steps: LockSteps, blocking: bool, thread_local: bool, renewing_client: Cluster[Any] | None
+    ) -> None:
+        self._steps, self._blocking, self._renewing_client = steps, blocking, renewing_client
+        self._record: Any = ThreadLocal() if thread_local else SimpleNamespace()
+
+    @property
+    def held(self) -> Held | None:
+        """The current acquisition, if any."""
+        return getattr(self._record, "held", None)
+
+    def require(self, action: str) -> Held:
+        """Return the current acquisition. Raises LockError if there is none."""
+        if (held := self.held) is None:
+            raise LockError(self._steps.name, f"is not held by this caller and cannot be {action}")
+        return held
+
+    def acquire(self, blocking: bool | None = None, blocking_timeout: Any = None) -> Steps[Held | None]:
+        """Acquire the lock. If it stays held, return None unless the wait was the lock's own."""
+        wait_ms = None if blocking_timeout is None else round(1_000 * _wait_s(blocking_timeout))
+        if not (self._blocking if blocking is None else blocking):
+            wait_ms = 0
         try:
-            if self.held is not None:
-                self.held.check()
-        except LockLostError:
-            return False
-        return self.held is not None
+            held = self._record.held = yield from self._steps.acquire(wait_ms)
+        except LockTimeoutError:
+            if wait_ms is None:
+                raise
+            return None
+        return held
+
+    def acquire_for_block(self) -> Steps[Held]:
+        """Acquire the lock. Raises LockTimeoutError."""
+        if (held := (yield from self.acquire())) is None:
+            raise LockTimeoutError(self._steps.name, "cannot be acquired without blocking")
+        return held
+
+    def renew_until_released(self, held: Held) -> None:
+        """Renew a lock that has no timeout, even if the caller drops the lock object.
+
+        The renewal ends when ``held`` becomes garbage, so the calling thread keeps a reference.
+        """
+        if self._renewing_client is not None and held.owner:
+            _thread_state.locks = {held, *filter(_is_valid, getattr(_thread_state, "locks", ()))}
+            start_renewal(self._renewing_client, self._steps, held)
+
+    def end(self, held: Held | None) -> None:
+        """Stop renewing an acquisition, by default the current one, and forget it."""
+        if (held := held or self.held) is not None:
+            stop_renewal(held)
+            getattr(_thread_state, "locks", set()).discard(held)
+            if self.held is held:
+                self._record.held = None
+
+    def extend(self, additional_time: Any, replace_ttl: bool) -> Steps[None]:
+        """Change the TTL, unless it would not be positive or would expire before the next renewal."""
+        held = self.require("extended")
+        remaining_ms = max(1, held.until_ms - clock.monotonic_ms())
+        ttl_ms = round(1_000 * to_seconds(additional_time)) + (0 if replace_ttl else remaining_ms)
+        ttl_ms_min = 1 if self._renewing_client is None else self._steps.ttl_ms
+        return self._steps.renew(held, max(ttl_ms_min, ttl_ms if ttl_ms > 0 else remaining_ms))
 
 
-def _wait_ms(blocking: bool, blocking_timeout: float | None) -> int | None:
-    if not blocking:
-        return 0
-    return None if blocking_timeout is None else round(1_000 * blocking_timeout)
-
-
-def _require(held: Held | bool, name: str) -> Held:
-    if not isinstance(held, Held):
-        raise LockTimeoutError(name, "cannot be acquired without blocking")
-    return held
-
-
-def _extended_ttl_ms(held: Held, seconds: float, replace_ttl: bool) -> int:
-    remaining_ms = 0 if replace_ttl else max(0, held.until_ms - clock.monotonic_ms())
-    return remaining_ms + round(1_000 * seconds)
+def _is_valid(held: Held | None) -> bool:
+    with contextlib.suppress(LockLostError):
+        if held is not None:
+            held.check()
+            return True
+    return False
 
 
 class CacheLock(Lock):
     """A :class:`~pycluster.client.patterns.Lock` for a ``with`` block, or for ``acquire`` and ``release``."""
 
-    def __init__(self, cluster: Cluster[Any], name: str, blocking: bool = True, **settings: Any) -> None:
+    def __init__(
+        self,
+        cluster: Cluster[Any],
+        name: str,
+        blocking: bool = True,
+        thread_local: bool = True,
+        **settings: Any,
+    ) -> None:
         super().__init__(cluster, name, **settings)
-        self._local, self._blocking = _ThreadLocalLockState(), blocking
+        self._ownership = _Ownership(
+            self._steps, blocking, thread_local, cluster if self._auto_renew else None
+        )
 
-    def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None) -> Any:
+    def acquire(
+        self,
+        blocking: bool | None = None,
+        blocking_timeout: float | None = None,
+        *,
+        sleep: float | None = None,
+    ) -> Any:
         """Acquire the lock. Return a truthy value on success.
 
         Args:
             blocking: If True, wait for the lock and raise LockTimeoutError on timeout. If False, return False
                 immediately when the lock is held. Defaults to the lock's ``blocking``.
             blocking_timeout: Wait at most this many seconds, and return False on timeout.
+            sleep: Has no effect, because a release wakes the waiters.
         """
-        blocking = self._blocking if blocking is None else blocking
-        try:
-            steps = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
-            self._local.held = self._driver.run(steps)
-        except LockTimeoutError:
-            if blocking and blocking_timeout is None:
-                raise
+        if (held := self._driver.run(self._ownership.acquire(blocking, blocking_timeout))) is None:
             return False
-        return self._local.held
+        try:
+            self._ownership.renew_until_released(held)
+            return held
+        except BaseException:
+            self._release_quietly(held)
+            raise
 
     def _acquire_for_block(self) -> Held:
-        return _require(self.acquire(), self._steps.name)
+        return self._driver.run(self._ownership.acquire_for_block())
 
     def release(self, held: Held | None = None) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
-        if held is None:
-            held, self._local.held = self._local.get(self._steps.name, "released"), None
+        try:
+            held = held or self._ownership.require("released")
+            self._ownership.end(held)
+        except BaseException:  # a signal handler may have raised before the renewal was stopped
+            self._ownership.end(held)
+            raise
         super().release(held)
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
         LockLostError.
         """
-        held = self._local.get(self._steps.name, "extended")
-        self._driver.run(self._steps.renew(held, _extended_ttl_ms(held, additional_time, replace_ttl)))
+        self._driver.run(self._ownership.extend(additional_time, replace_ttl))
         return True
 
     def reacquire(self) -> bool:
         """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
-        self.renew(self._local.get(self._steps.name, "extended"))
+        self.renew(self._ownership.require("extended"))
         return True
 
     def locked(self) -> bool:
@@ -119,49 +192,70 @@ class CacheLock(Lock):
         return self._driver.run(self._steps.is_held())
 
     def owned(self) -> bool:
-        """Return whether this thread holds the lock."""
-        return self._local.is_held()
+        """Return whether this caller holds the lock, according to the server."""
+        held = self._ownership.held
+        return held is not None and self._driver.run(self._steps.is_held_by(held))
 
 
 class AsyncCacheLock(AsyncLock):
-    """Async version of :class:`CacheLock`, for an ``async with`` block or for use by a single task."""
+    """Async version of :class:`CacheLock`, for an ``async with`` block or for use by a single task.
 
-    def __init__(self, cluster: AsyncCluster[Any], name: str, blocking: bool = True, **settings: Any) -> None:
+    Outside a block, ``blocking_client`` renews the lock, so that the renewal needs no task.
+    """
+
+    def __init__(
+        self,
+        cluster: AsyncCluster[Any],
+        blocking_client: Cluster[Any],
+        name: str,
+        blocking: bool = True,
+        thread_local: bool = True,
+        **settings: Any,
+    ) -> None:
         super().__init__(cluster, name, **settings)
-        self._local, self._blocking = _ThreadLocalLockState(), blocking
+        renewing_client = blocking_client if self._auto_renew else None
+        self._ownership = _Ownership(self._steps, blocking, thread_local, renewing_client)
 
-    async def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None) -> Any:
+    async def acquire(
+        self,
+        blocking: bool | None = None,
+        blocking_timeout: float | None = None,
+        *,
+        sleep: float | None = None,
+    ) -> Any:
         """Acquire the lock. See :meth:`CacheLock.acquire`."""
-        blocking = self._blocking if blocking is None else blocking
-        try:
-            steps = self._steps.acquire(_wait_ms(blocking, blocking_timeout))
-            self._local.held = await self._driver.run(steps)
-        except LockTimeoutError:
-            if blocking and blocking_timeout is None:
-                raise
+        if (held := await self._driver.run(self._ownership.acquire(blocking, blocking_timeout))) is None:
             return False
-        return self._local.held
+        try:
+            self._ownership.renew_until_released(held)
+            return held
+        except BaseException:
+            self._ownership.end(held)
+            raise
 
     async def _acquire_for_block(self) -> Held:
-        return _require(await self.acquire(), self._steps.name)
+        return await self._driver.run(self._ownership.acquire_for_block())
 
     async def release(self, held: Held | None = None) -> None:
         """Release the lock. Raises LockLostError if another caller may have held it in the meantime."""
-        if held is None:
-            held, self._local.held = self._local.get(self._steps.name, "released"), None
+        try:
+            held = held or self._ownership.require("released")
+            self._ownership.end(held)
+        except BaseException:  # a signal handler may have raised before the renewal was stopped
+            self._ownership.end(held)
+            raise
         await super().release(held)
 
     async def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
         LockLostError.
         """
-        held = self._local.get(self._steps.name, "extended")
-        await self._driver.run(self._steps.renew(held, _extended_ttl_ms(held, additional_time, replace_ttl)))
+        await self._driver.run(self._ownership.extend(additional_time, replace_ttl))
         return True
 
     async def reacquire(self) -> bool:
         """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
-        await self.renew(self._local.get(self._steps.name, "extended"))
+        await self.renew(self._ownership.require("extended"))
         return True
 
     async def locked(self) -> bool:
@@ -169,5 +263,5 @@ class AsyncCacheLock(AsyncLock):
         return await self._driver.run(self._steps.is_held())
 
     def owned(self) -> bool:
-        """Return whether this task holds the lock."""
-        return self._local.is_held()
+        """Return whether this caller holds the lock. The check is local, so it misses a recent deletion."""
+        return _is_valid(self._ownership.held)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import warnings
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 import attrs
 
+from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.verification import validate_share
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
 from pycluster.client.patterns.django.near import near_cache_for
@@ -20,7 +22,7 @@ from pycluster.client.patterns.values.serializers import (
     resolve_serializer,
 )
 from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
-from pycluster.client.url import URL_SEPARATOR
+from pycluster.client.url import SETTING_PARSERS, URL_SEPARATOR, parse_bool
 
 
 class _DjangoJsonSerializer(JsonSerializer):
@@ -34,6 +36,7 @@ SERIALIZERS: Final[Mapping[str, Serializer]] = {
     "pickle": PICKLE,
 }
 _OPTION_ALIASES: Final = {
+    "USERNAME": "username",
     "PASSWORD": "password",
     "SOCKET_TIMEOUT": "timeout_s",
     "SOCKET_CONNECT_TIMEOUT": "connect_timeout_s",
@@ -42,6 +45,14 @@ _OPTION_ALIASES: Final = {
 """Maps django-redis option names to this backend's option names."""
 _IGNORED_OPTIONS: Final = ("MAX_ENTRIES", "CULL_FREQUENCY")
 """Options for other backends. They are ignored, because the server applies its own eviction policy."""
+_TEXT_PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
+    **SETTING_PARSERS,
+    **dict.fromkeys(("enabled", "ignore_exceptions", "near_cache", "ssl"), parse_bool),
+    "database": int,
+    "compress_above": int,
+    "verify_hits": float,
+}
+"""The parsers for options that arrive as strings, as they do from environment variables."""
 _PARSED_MAX: Final = 256
 
 _parsed: Final[dict[str, CacheOptions]] = {}
@@ -72,10 +83,9 @@ def parse_options(location: object, key_prefix: str, given: Mapping[str, Any]) -
 
 def _parse(location: object, key_prefix: str, given: Mapping[str, Any]) -> CacheOptions:
     settings = {
-        _OPTION_ALIASES.get(name, name): value
+        _OPTION_ALIASES.get(name, name): parse_text(name, value)
         for name, value in given.items()
-        # In django-redis, None is the default of each aliased option.
-        if name not in _IGNORED_OPTIONS and not (value is None and name in _OPTION_ALIASES)
+        if name not in _IGNORED_OPTIONS and not _is_unset(name, value)
     }
     enabled = bool(settings.pop("enabled", True))
     serializer = resolve_serializer(settings.pop("serializer", "json"), SERIALIZERS)
@@ -95,6 +105,30 @@ def _parse(location: object, key_prefix: str, given: Mapping[str, Any]) -> Cache
         config=config,
         values=values,
     )
+
+
+def _is_unset(name: str, value: object) -> bool:
+    """Return whether a value selects an option's default, or leaves the option to the URL."""
+    if name == "IGNORE_EXCEPTIONS":
+        return value is None
+    if name in _OPTION_ALIASES or name in ("username", "password"):
+        return not value
+    return value == "" and _TEXT_PARSERS.get(name) in (int, float)
+
+
+def parse_text(name: str, value: Any) -> Any:
+    """Convert a string to the type of the option ``name``, and return other values. Raises UsageError."""
+    parse = _TEXT_PARSERS.get(_OPTION_ALIASES.get(name, name))
+    if parse is None or not isinstance(value, str):
+        return value
+    try:
+        return parse(value)
+    except ValueError as exc:
+        if parse is not parse_bool or (value and name == "near_cache"):
+            raise UsageError(f"invalid value for the cache option {name}: {exc}") from exc
+        if value:
+            warnings.warn(f"treating the cache option {name} as true: {exc}", RuntimeWarning, stacklevel=2)
+        return bool(value)
 
 
 def split_location(location: object) -> list[str]:

@@ -28,6 +28,7 @@ from pycluster.client.patterns.locks.shared_names import (
     release_deleted_lock,
 )
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
@@ -223,7 +224,8 @@ class PlainValues:
 
         Args:
             values: The value of each key.
-            ttl_ms: The TTL, None for no expiry, or 0 to delete the keys.
+            ttl_ms: The TTL, None for no expiry, or 0 to delete the keys. Without ``unstored``, the result is
+                then whether they existed.
             fail_open: Whether the caller ignores outages. A value that cannot be replaced is then deleted.
             tags: The values' tags.
             nx: Set a single key only if it has no valid value.
@@ -238,7 +240,7 @@ class PlainValues:
         if xx and not (yield from self.exists(*values)):
             return False
         if ttl_ms == 0:
-            return all((yield from self.delete(values))) or not xx
+            return all((yield from self.delete(values))) or unstored is not None
         try:
             versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
         except ClusterError as exc:
@@ -331,19 +333,19 @@ class PlainValues:
         _, stored = yield from self._cas.execute([Swap(key, raw)], [set_request], cleanup=True)
         return stored
 
-    def move(self, key: str, new_key: str, ttl_ms: int | None) -> Steps[bool]:
-        """Move a value together with its tags, and return whether it exists."""
+    def move(self, key: str, new_key: str) -> Steps[bool]:
+        """Move a value together with its TTL and tags, and return whether it exists."""
         try:
-            raw = yield Send(read_request("GET", key))
+            replies = yield SendAll([read_request("GET", key), read_request("PTTL", key)])
+            raw, ttl_ms = raise_first_error(replies)
             if (value := self.decode_plain(raw)) is MISSING and raw is not None:
                 value = yield from self._decode_value(key, raw, MISSING)
         except (UnreadableValueError, WrongTypeError):
             return False
         if value is MISSING:
             return False
+        ttl_ms = None if ttl_ms == -1 else max(0, ttl_ms)
         if not self._is_plain(raw):
-            if (entry := parse_if_value(raw)) is not None:
-                yield from tags_in(self.tag_prefix, entry.tags).ensure_versions(_tag_ttl_ms(ttl_ms))
             raw = self.encode(value, stored_tags(raw))
         yield from self.set({new_key: _Encoded(raw)}, ttl_ms)
         yield from self.delete([key])
@@ -393,8 +395,11 @@ class PlainValues:
         except UnreadableValueError:
             return None
 
-    def delete(self, keys: Collection[str]) -> Steps[list[int]]:
-        """Delete keys, and return 1 for each key that existed and 0 for each other key."""
+    def delete(self, keys: Collection[str], fail_open: bool = False) -> Steps[list[int]]:
+        """Delete keys, and return 1 for each key that existed and 0 for each other key.
+
+        With ``fail_open``, the deletions that an outage prevents are counted as dropped.
+        """
         reads = read_references(keys) if self._has_seen_parts else []
         # A command with several keys would fail while their slot is migrated key by key.
         requests = reads + [Request(("UNLINK", key), key, WRITE) for key in keys]
@@ -402,7 +407,13 @@ class PlainValues:
             replies: list[Any] = yield SendAll(requests)
         finally:
             drop_copies(keys)
-        counts: list[int] = raise_first_error(replies[len(reads) :])
+        counts: list[Any] = replies[len(reads) :]
+        if fail_open:
+            for index, reply in enumerate(counts):
+                if isinstance(reply, ClusterError) and assess_failure(reply).falls_back:
+                    record_dropped(1, reply)
+                    counts[index] = 0
+        raise_first_error(counts)
         if reads:
             yield from free_parts(keys, replies[: len(reads)])
         return counts
@@ -441,8 +452,8 @@ class PlainValues:
                 raise start
         return [None if isinstance(start, WrongTypeError) else start for start in starts]
 
-    def increment(self, key: str, delta: int) -> Steps[int]:
-        """Increment an integer. Raises ValueError if the key does not exist or has been invalidated."""
+    def increment(self, key: str, delta: int, may_create: bool = False) -> Steps[int]:
+        """Increment an integer. A missing or invalidated value counts as 0, or else raises ValueError."""
         check_plain_read(key)
         try:
             total = yield Send(_INCREMENT_SCRIPT.request([key], delta))
@@ -460,6 +471,12 @@ class PlainValues:
                     ) from exc
         finally:
             drop_copies((key,))
+        if total is None and may_create:
+            yield from self.add(key, 0, None)  # replaces an invalidated value
+            try:
+                total = yield Send(write_request("INCRBY", key, delta))
+            finally:
+                drop_copies((key,))
         if total is None:
             raise ValueError(f"Key {key!r} not found")
         return int(total)

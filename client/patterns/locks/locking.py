@@ -84,7 +84,10 @@ return 1
 """,
     repeatable=True,
 )
-_IS_HELD_SCRIPT: Final = Script(_HOLDER_PRELUDE_LUA + "return beside and holder", repeatable=True)
+# Without the second key, the name holds either the token of a redis-py lock or a cached integer.
+_HOLDER_SCRIPT: Final = Script(
+    _HOLDER_PRELUDE_LUA + "return holder and (beside or #holder == 32) and holder", repeatable=True
+)
 # Wakes one waiter. If there is no waiter, the wakeup message expires after the lock's TTL, and causes at most
 # one spurious check.
 _RELEASE_SCRIPT: Final = Script(
@@ -95,7 +98,7 @@ redis.call('DEL', KEYS[2])
 if not aside then redis.call('DEL', KEYS[1]) end
 if redis.call('EXISTS', KEYS[3]) == 0 then redis.call('RPUSH', KEYS[3], 1) end
 redis.call('PEXPIRE', KEYS[3], ARGV[2])
-redis.call('SET', KEYS[4], 1, 'PX', ARGV[3])
+redis.call('SET', KEYS[4], ARGV[1], 'PX', ARGV[3])
 return 1
 """
 )
@@ -243,7 +246,11 @@ class LockSteps:
 
     def is_held(self) -> Steps[bool]:
         """Return whether any caller holds the lock."""
-        return bool((yield from _IS_HELD_SCRIPT.call(self._keys)))
+        return bool((yield from _HOLDER_SCRIPT.call(self._keys)))
+
+    def is_held_by(self, held: Held) -> Steps[bool]:
+        """Return whether ``held`` is the lock's current holder, or was granted during an outage."""
+        return not held.owner or (yield from _HOLDER_SCRIPT.call(self._keys)) == held.owner.encode()
 
     def renew(self, held: Held, ttl_ms: int | None = None) -> Steps[None]:
         """Reset the lock's expiry to ``ttl_ms`` (default: ``ttl``) from now. Raises LockLostError."""

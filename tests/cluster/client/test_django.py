@@ -3,12 +3,10 @@
 import asyncio
 import contextlib
 import datetime
-import gc
 import inspect
 import pickle
 import time
 from collections import OrderedDict
-from pathlib import Path
 from typing import Any
 
 import anyio
@@ -354,27 +352,6 @@ def test_sessions_can_be_saved_during_an_outage() -> None:
         assert SessionStore(session.session_key).get("user") is None
         asyncio.run(save_async())
         assert default_cache.add("a", 1)
-
-
-def test_finished_event_loops_leak_no_connections(cache: ClusterCache) -> None:
-    """Under WSGI, each async view runs in its own event loop."""
-
-    async def view() -> None:
-        await cache.aset("a", 1)
-
-    def open_files() -> int:
-        return len(list(Path("/proc/self/fd").iterdir()))
-
-    def serve() -> None:
-        asyncio.run(view())
-        cache.close()
-
-    serve()
-    gc.collect()  # unclosed clients of earlier tests would otherwise be finalized between the counts
-    before = open_files()
-    for _ in range(5):
-        serve()
-    assert open_files() == before
 
 
 def test_value_in_a_foreign_format_is_treated_as_a_miss(

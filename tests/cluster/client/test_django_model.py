@@ -41,6 +41,15 @@ OPTIONS: dict[str, dict[str, Any]] = {
 }
 
 
+class Model(LocMemCache):  # type: ignore[misc]  # Django has no types
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        """Keep the TTL, as django-redis does."""
+        expiry_s = self._expire_info.get(self.make_key(key, version))
+        new_version: int = super().incr_version(key, delta, version)
+        self._expire_info[self.make_key(key, new_version)] = expiry_s
+        return new_version
+
+
 @attrs.frozen
 class Comparison:
     """Makes each call on the backend and on the model, and compares the results and the stored keys."""
@@ -64,8 +73,8 @@ class Comparison:
                 call_backend()
         else:
             result = call_backend()
-            # As with django-redis, `set` returns whether it has stored the value.
-            if method != "set" and (type(result), result) != (type(expected), expected):
+            # As with django-redis, these two methods have a result.
+            if method not in ("set", "delete_many") and (type(result), result) != (type(expected), expected):
                 pytest.fail(f"{method} returned {_describe(result)} instead of {_describe(expected)}")
         self._check_server()
 
@@ -105,7 +114,7 @@ def options() -> str:
 def comparison(address: tuple[str, int], options: str) -> Iterator[Comparison]:
     params = {"KEY_PREFIX": "model", "TIMEOUT": DEFAULT_TIMEOUT_S}
     cache = ClusterCache(url(address), {**params, "OPTIONS": {"serializer": "pickle", **OPTIONS[options]}})
-    model = LocMemCache(__name__, {**params, "OPTIONS": {"MAX_ENTRIES": sys.maxsize}})
+    model = Model(__name__, {**params, "OPTIONS": {"MAX_ENTRIES": sys.maxsize}})
     with redis.RedisCluster(*address, socket_timeout=60) as server, asyncio.Runner() as runner:
         yield Comparison(cache, model, server, runner)
         server.flushall()

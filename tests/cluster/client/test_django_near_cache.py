@@ -340,7 +340,7 @@ def test_copy_of_a_hung_primary_expires_at_the_bound_and_async_callers_get_copie
 @pytest.mark.parametrize(
     "option",
     [
-        "yes",
+        "perhaps",
         5,
         {"ttl": 1},
         {"size": 0},

@@ -30,7 +30,7 @@ CALLS = [
     ("set", ("page0", "new"), True),
     ("delete", ("page1",), True),
     ("delete", ("compressed",), True),
-    ("delete_many", (["page2", "page3", "absent"],), None),
+    ("delete_many", (["page2", "page3", "absent"],), 3),
     ("set_many", (dict.fromkeys(PAGES, "new"),), []),
 ]
 SCRIPTED_CALLS = [("incr", ("number",), 2), ("decr", ("number",), 1)]
