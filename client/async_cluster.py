@@ -170,10 +170,8 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         self._executor.close()
 
     def abandon(self) -> None:  # async only
-        """Close the connections after their event loop has stopped, so that another loop can use the
-        client.
-        """
-        self._executor.unbind_from_loop()
+        """Close the idle connections that ended event loops have left for later loops."""
+        self._executor.close_unused()
 
     async def __aenter__(self) -> Self:
         """Call :meth:`connect`. An unreachable cluster raises no error here, only on later commands."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import anyio
@@ -11,12 +11,20 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_spares import SpareConnections
+from pycluster.client.connections.async_timer import STEP_MS_MAX, CallTimer
 from pycluster.client.connections.entries import PoolEntries, PoolEntry
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
-from pycluster.client.errors import FREE_CONNECTION, ConnectionFailedError, DeadlineExceededError
+from pycluster.client.errors import (
+    FREE_CONNECTION,
+    ClusterError,
+    ConnectionFailedError,
+    DeadlineExceededError,
+)
 from pycluster.client.events import Reconnected
-from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import Argument
+from pycluster.client.routing.router import Router
+from pycluster.runtime.clock import monotonic_ms
 
 AsyncBorrowed = list[PoolEntry[AsyncConnection]]
 """Holds the pool entry that a command has borrowed. Contains at most one item."""
@@ -33,36 +41,41 @@ class _Waiter:
 class AsyncConnectionPool:
     """A LIFO pool of at most ``pool_size_max`` connections. Use it from one event loop only."""
 
-    def __init__(self, address: Address, options: ClientOptions) -> None:
+    def __init__(self, address: Address, router: Router, spares: SpareConnections) -> None:
         self.address = address
-        self._options = options
+        self._router, self._options, self._spares = router, router.options, spares
         self._waiters: deque[_Waiter] = deque()
-        self._entries: PoolEntries[AsyncConnection] = PoolEntries(options.pool_size_max, self._serve_waiters)
+        self._entries: PoolEntries[AsyncConnection] = PoolEntries(
+            router.options.pool_size_max, self._serve_waiters
+        )
         self._closed = False
         self._broken = False  # a connection has failed since the last connect
 
-    async def acquire(self, borrowed: AsyncBorrowed, *, now_ms: int) -> AsyncConnection:
-        """Check out a connection for exclusive use. The caller is responsible for the timeout.
+    async def acquire(self, borrowed: AsyncBorrowed, timer: CallTimer) -> AsyncConnection:
+        """Check out a connection for exclusive use.
 
         Any entry left in ``borrowed``, even after an error, must be returned with :meth:`release` or
         :meth:`discard`.
 
         Raises:
             ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
+            DeadlineExceededError: no connection became free in time.
             AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
         """
         if self._waiters or not self._entries.try_acquire(borrowed):
-            await self._wait(borrowed)
+            await self._wait(borrowed, timer)
         if self._closed:
             raise ConnectionFailedError(self.address, "the connection pool is closed")
-        entry = borrowed[0]
+        entry, now_ms = borrowed[0], monotonic_ms()
         connection = entry.connection
         if connection is None or not (
             now_ms - connection.used_at_ms <= IDLE_CHECK_AFTER_MS or connection.is_usable()
         ):
             self._broken |= connection is not None
             entry.close()
-            connection = entry.connection = await AsyncConnection.open(self.address, self._options)
+            connection = entry.connection = self._spares.take(self.address) or await AsyncConnection.open(
+                self.address, self._options, timer
+            )
             if self._broken:
                 self._broken = False
                 self._options.tell(Reconnected(self.address))
@@ -80,23 +93,30 @@ class AsyncConnectionPool:
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.call_many`.
         """
-        start_s, timeout_ms = anyio.current_time(), timeout_ms or self._options.timeout_ms
-        if not borrowed:
-            with anyio.move_on_after(timeout_ms / 1_000) as waiting:
-                await self.acquire(borrowed, now_ms=int(start_s * 1_000))
-            if waiting.cancelled_caught:
-                raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
-        connection = borrowed[0].connection
+        timer = CallTimer.after(timeout_ms or self._options.timeout_ms)
+        connection = borrowed[0].connection if borrowed else await self.acquire(borrowed, timer)
         assert connection is not None
-        elapsed_ms = int((anyio.current_time() - start_s) * 1_000)
-        return await connection.call_many(commands, timeout_ms - elapsed_ms)
+        return await connection.call_many(commands, timer.end_ms - monotonic_ms())
 
-    async def _wait(self, borrowed: AsyncBorrowed) -> None:
+    async def _wait(self, borrowed: AsyncBorrowed, timer: CallTimer) -> None:
         """Wait for a free entry. Waiters are served in FIFO order."""
         waiter = _Waiter(borrowed)
+        # A caller that arrives during an outage is the probe, and must get its turn.
+        yields_to_breaker = timer.is_fail_fast and not self._router.has_outage(self.address)
         self._waiters.append(waiter)
         try:
-            await waiter.served.wait()
+            while not waiter.served.is_set():
+                with anyio.move_on_after(min(timer.end_ms - monotonic_ms(), STEP_MS_MAX) / 1_000):
+                    await waiter.served.wait()
+                if yields_to_breaker and self._router.has_outage(self.address):
+                    timer.charge(timer.limit_ms)  # so that it is not retried
+                    raise ConnectionFailedError(self.address, "the circuit breaker has opened")
+                if monotonic_ms() >= timer.end_ms:
+                    raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
+        except ClusterError:
+            if borrowed:
+                self.release(borrowed)
+            raise
         finally:
             if not waiter.served.is_set():
                 self._waiters.remove(waiter)
@@ -128,7 +148,11 @@ class AsyncConnectionPool:
         self._closed = True
         self.drop_idle()
 
-    def abandon(self) -> None:
-        """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
+    def abandon(self, keep: Callable[[AsyncConnection], None]) -> None:
+        """Pass each idle connection to ``keep``, in a forked child or after the event loop has closed."""
         self._closed = True
-        self._entries.abandon()
+        self._waiters.clear()
+        taken: AsyncBorrowed = []
+        while self._entries.try_acquire(taken) and (connection := taken[-1].connection) is not None:
+            taken[-1].connection = None
+            keep(connection)

@@ -6,9 +6,11 @@ import asyncio
 from collections import deque
 from typing import Any
 
+from pycluster.client.connections.async_calls import Call
 from pycluster.client.connections.async_connection import AsyncConnection
-from pycluster.client.connections.multiplexer import TIMEOUT_CHECK_INTERVAL_MS, Call, Multiplexer
+from pycluster.client.connections.multiplexer import NEVER_MS, Multiplexer
 from pycluster.client.errors import ClusterError
+from pycluster.runtime.clock import monotonic_ms
 
 
 class AsyncioMultiplexer(Multiplexer):
@@ -20,12 +22,10 @@ class AsyncioMultiplexer(Multiplexer):
         self._loop = asyncio.get_running_loop()
         super().__init__(connection, timeout_ms)
         self._sending = False
-        self._writable_ms = 0
         self._completed: deque[tuple[asyncio.Future[Any], Any]] = deque()
         self._descriptor = connection.fileno()
         self._timers: list[asyncio.TimerHandle] = []
         self._watch_readable()
-        self._schedule_check(min(timeout_ms // 2, TIMEOUT_CHECK_INTERVAL_MS))
 
     def _watch_readable(self) -> None:
         self._loop.add_reader(self._descriptor, self._on_readable)
@@ -40,12 +40,10 @@ class AsyncioMultiplexer(Multiplexer):
         self._loop.remove_reader(self._descriptor)
         self._loop.remove_writer(self._descriptor)
 
-    def _now_ms(self) -> int:
-        return int(self._loop.time() * 1_000)
-
     def request(self, call: Call) -> asyncio.Future[Any]:
         self.submit(call)
-        return self.wait_reply(call)
+        future: asyncio.Future[Any] = call.waiter
+        return future
 
     def submit(self, call: Call) -> None:
         call.waiter = self._loop.create_future()
@@ -76,11 +74,10 @@ class AsyncioMultiplexer(Multiplexer):
         if self.closed and not self._queue:
             return
         if not self._send() and not self.closed:
-            self._sending, self._writable_ms = True, self._now_ms()
+            self._sending = True
             self._watch_writable()
 
     def _send_remaining(self) -> None:
-        self._writable_ms = self._now_ms()
         if self._send() and not self.closed:
             self._unwatch_writable()
             self._sending = False
@@ -117,18 +114,21 @@ class AsyncioMultiplexer(Multiplexer):
         if not call.waiter.done():
             call.waiter.set_exception(error)
 
-    def _schedule_check(self, delay_ms: int) -> None:
+    def _schedule_check(self, due_ms: int) -> None:
         """Start two timers. The second fires only if a signal handler's exception interrupts the first."""
-        self._timers += [self._loop.call_later(delay_ms / 1_000, self._on_timer) for _ in range(2)]
-        while len(self._timers) > 2:
+        count = 0 if due_ms == NEVER_MS else 2
+        delay_s = (due_ms - monotonic_ms()) / 1_000
+        self._timers += [self._loop.call_later(delay_s, self._on_timer) for _ in range(count)]
+        self._check_due_ms = due_ms
+        while len(self._timers) > count:
             self._timers.pop(0).cancel()
 
     def _on_timer(self) -> None:
-        # Otherwise the commands of tasks that no longer wait would pile up in the queue.
-        if self._unsent and self._now_ms() - self._writable_ms >= self._timeout_ms:
-            self.abort(self._connection_lost_error("the node stopped reading from the connection"))
-        if not self.closed or self._in_flight:  # keep checking until the last reply arrives
-            self._schedule_check(self._check_timeouts())
+        try:
+            self._check_timeouts()
+        finally:
+            if self._completed:
+                self._loop.call_soon(self._resume_all)
         if self._queue and not self._unsent:
             self._send_all()  # a signal handler's exception interrupted the send callback
 

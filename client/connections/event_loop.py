@@ -1,4 +1,4 @@
-"""Fast access to the running event loop (asyncio or trio) and its clock.
+"""Fast access to the running event loop (asyncio or trio).
 
 The anyio equivalents take longer than all the other work of sending a command.
 """
@@ -40,11 +40,6 @@ def running_loop() -> Any:
     return trio.lowlevel.current_trio_token()
 
 
-def unbound_loop_check() -> bool:
-    """Return False. Stands in for the result of :func:`make_loop_check` until there is an event loop."""
-    return False
-
-
 def make_loop_check() -> Callable[[], bool]:
     """Return a predicate that checks whether it is being called from the event loop that is running now.
 
@@ -68,11 +63,20 @@ def make_loop_check() -> Callable[[], bool]:
     return is_same_event_loop
 
 
-def now_ms() -> int:
-    """Return the current time on the clock that cancel scopes use."""
-    loop = asyncio_loop()
-    if loop is not None:
-        return int(loop.time() * 1_000)
-    import trio
+def call_soon_threadsafe(loop: Any, callback: Callable[[], object]) -> bool:
+    """Schedule a callback in a loop that :func:`running_loop` has returned. Return False if it has closed."""
+    try:
+        if isinstance(loop, asyncio.AbstractEventLoop):
+            loop.call_soon_threadsafe(callback)
+        else:
+            loop.run_sync_soon(callback)
+    except RuntimeError:
+        return False
+    return True
 
-    return int(trio.current_time() * 1_000)
+
+def is_closed(loop: Any) -> bool:
+    """Return whether a loop that :func:`running_loop` has returned can never run again."""
+    if isinstance(loop, asyncio.AbstractEventLoop):
+        return loop.is_closed()
+    return not call_soon_threadsafe(loop, lambda: None)  # trio has no other way to query this

@@ -9,74 +9,32 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from pycluster.client.address import Address
+from pycluster.client.connections.async_calls import Call
 from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_timer import STEP_MS_MAX
+from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, STALL_MS
-from pycluster.client.errors import (
-    ClusterError,
-    ConnectionFailedError,
-    ConnectionLostError,
-    DeadlineExceededError,
-)
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.protocol.resp import INCOMPLETE
+from pycluster.runtime.clock import monotonic_ms
 
 PAYLOAD_BYTES_MAX: Final = 65_536
 """Larger commands use a pooled connection, to avoid head-of-line blocking of small commands."""
 
-TIMEOUT_CHECK_INTERVAL_MS: Final = 500
-"""Maximum interval between checks for timed-out calls."""
+CHECK_INTERVAL_MS_MIN: Final = 10
+"""Bounds the cost of checking for timeouts while thousands of calls expire one after another."""
+
+NEVER_MS: Final = 1 << 62
+NOT_RESPONDING: Final = "the node is not responding"
 
 ABANDONED_RECEIVES_MAX: Final = 1_024
 """Maximum number of chunks to discard from an overdue, abandoned reply. Beyond that, the connection is
 closed.
 """
-
-
-class Call:
-    """An in-flight command.
-
-    Attributes:
-        payload: The encoded command.
-        binary: Whether strings in the reply are left as bytes.
-        repeatable: Whether the command is safe to retry even if it may have been executed.
-        limit_ms: How long the caller waits for an unresponsive node, or 0 for the connection's timeout.
-        sent_ms: When the command was sent, or -1 if it has not been sent.
-        receive_count: The connection's receive count when the command was sent.
-        waiter: The object that the calling task waits on. Set by the connection.
-    """
-
-    __slots__ = ("binary", "limit_ms", "payload", "receive_count", "repeatable", "sent_ms", "waiter")
-
-    is_batch = False
-    """Whether the payload contains more than one command."""
-
-    def __init__(self, payload: bytes, binary: bool, repeatable: bool, limit_ms: int = 0) -> None:
-        self.payload = payload
-        self.binary = binary
-        self.repeatable = repeatable
-        self.limit_ms = limit_ms
-        self.sent_ms = -1
-        self.receive_count = 0
-        self.waiter: Any = None
-
-    @property
-    def was_sent(self) -> bool:
-        """Whether the command may have reached the node."""
-        return self.sent_ms >= 0
-
-    def read(self, connection: AsyncConnection) -> Any:
-        """Return the reply, or ``INCOMPLETE``. Raises the same errors as
-        :meth:`AsyncConnection.next_reply`.
-        """
-        return connection.next_reply(self.binary)
-
-    def is_retry_safe(self) -> bool:
-        """Return whether the command is safe to retry even if it may have been executed."""
-        return self.repeatable
 
 
 class Multiplexer(ABC):
@@ -88,29 +46,22 @@ class Multiplexer(ABC):
 
     Attributes:
         closed: Whether the connection has stopped accepting commands.
-        unresponsive: True if the last check found that no data had arrived since the oldest awaited command
-            was sent.
     """
 
     def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
         self.closed = False
-        self.unresponsive = False
         self._connection = connection
         self._timeout_ms = timeout_ms
         self._queue: list[Call] = []
         self._in_flight: deque[Call] = deque()
         self._unsent = b""
-        self._receive_count = self._checked_count = self._progress_ms = 0
+        self._progress_ms = 0  # when the node last sent data, or made room in a full send buffer
+        self._checked_ms, self._check_due_ms = 0, NEVER_MS
         self._abandoned: Call | None = None
         self._abandoned_receives = 0
-        self._used_ms = self._now_ms()
+        self._used_ms = monotonic_ms()
         self._closing = False
         self._open = True
-
-    @property
-    def address(self) -> Address:
-        """The address of the connected node."""
-        return self._connection.address
 
     @abstractmethod
     def request(self, call: Call) -> Awaitable[Any]:
@@ -141,8 +92,8 @@ class Multiplexer(ABC):
         """Return whether a task is still waiting for the reply."""
 
     @abstractmethod
-    def _now_ms(self) -> int:
-        """Return the current time on the event loop's clock."""
+    def _schedule_check(self, due_ms: int) -> None:
+        """Have :meth:`_check_timeouts` called at ``due_ms``, and store that time in ``_check_due_ms``."""
 
     @abstractmethod
     def _deliver(self, call: Call, reply: Any) -> None:
@@ -157,7 +108,7 @@ class Multiplexer(ABC):
 
         Closes an idle connection if the server has closed its end.
         """
-        used_ms, self._used_ms = self._used_ms, self._now_ms()
+        used_ms, self._used_ms = self._used_ms, monotonic_ms()
         if self.closed or self._in_flight:
             return not self.closed
         if self._used_ms - used_ms > IDLE_CHECK_AFTER_MS and not self._connection.is_usable():
@@ -165,21 +116,29 @@ class Multiplexer(ABC):
         return not self.closed
 
     def _enqueue(self, call: Call) -> None:
-        call.sent_ms, call.receive_count = self._used_ms, self._receive_count
+        now_ms = call.progress_ms = self._used_ms
         self._queue.append(call)
+        due_ms = self._check_due_ms
+        if now_ms + call.limit_ms // 2 < due_ms or call.end_ms < due_ms or now_ms + STEP_MS_MAX < due_ms:
+            self._schedule_check(now_ms + call.step_ms(now_ms))
 
     def _send(self) -> bool:
         """Send the queued commands. If this returns False, call it again when the socket is writable."""
         try:
+            was_full, now_ms = bool(self._unsent), monotonic_ms()
             if self._queue:
                 calls, self._queue = self._queue, []
                 self._in_flight += calls
+                for call in calls:
+                    call.progress_ms = now_ms
                 self._unsent += (
                     calls[0].payload if len(calls) == 1 else b"".join([call.payload for call in calls])
                 )
             if self._unsent:
                 sent = self._connection.send_some(self._unsent)
                 self._unsent = self._unsent[sent:] if sent < len(self._unsent) else b""
+                if was_full and sent:
+                    self._progress_ms = now_ms
         except ConnectionFailedError as exc:
             # If there was only one command, it was not fully sent. If there were several, the first commands
             # may have been executed.
@@ -195,7 +154,7 @@ class Multiplexer(ABC):
         try:
             connection, waiting = self._connection, self._in_flight
             connection.receive()
-            self._receive_count += 1
+            self._progress_ms = monotonic_ms()
             while waiting:
                 call = waiting[0]
                 reply = call.read(connection)
@@ -218,7 +177,7 @@ class Multiplexer(ABC):
         """Close the connection if the reply to a timed-out call keeps streaming, because that reply blocks
         all later replies.
         """
-        if self._is_awaited(call) or self._now_ms() - call.sent_ms < self._timeout_ms:
+        if self._is_awaited(call) or self._progress_ms < call.end_ms:
             return
         self._abandoned_receives = self._abandoned_receives + 1 if call is self._abandoned else 1
         self._abandoned = call
@@ -229,51 +188,54 @@ class Multiplexer(ABC):
                 )
             )
 
-    def _check_timeouts(self) -> int:
-        """Fail the calls that have timed out. Return the number of milliseconds until the next check."""
-        limit_ms = self._timeout_ms
-        half_ms = limit_ms // 2
-        self._check_reachable()
-        # Commands stay in the queue while the socket's send buffer is full.
-        calls = [*self._in_flight, *self._queue] if self._queue else self._in_flight
-        first = next((call for call in calls if self._is_awaited(call)), None)
-        if first is None:
-            return min(half_ms, TIMEOUT_CHECK_INTERVAL_MS)
-        now_ms = self._now_ms()
-        waited_ms = now_ms - first.sent_ms
-        self.unresponsive = self._receive_count == first.receive_count
-        if self._checked_count != self._receive_count:
-            self._checked_count, self._progress_ms = self._receive_count, now_ms
-        if self.unresponsive or now_ms - self._progress_ms >= STALL_MS:
-            for call in calls:
-                if call.limit_ms and now_ms - call.sent_ms >= call.limit_ms:
-                    self._fail(call, self._timeout_error())
-        if waited_ms >= limit_ms:
-            self._fail(first, self._timeout_error())
-            if self.unresponsive:
-                self.abort(self._connection_lost_error("the node is not responding"))
-            return 1
-        if waited_ms < half_ms:
-            return min(half_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
-        if self.unresponsive:
-            for call in calls:
-                if call.is_retry_safe():
-                    self._fail(call, self._connection_lost_error("the node is not responding"))
-        return min(limit_ms - waited_ms, TIMEOUT_CHECK_INTERVAL_MS)
+    def _check_timeouts(self) -> None:
+        """Read the data that has arrived, fail the calls that have expired, and schedule the next check."""
+        for _ in range(RECEIVES_PAST_DEADLINE_MAX):
+            if not (self._in_flight and self._connection.is_readable()):
+                break
+            self._receive()
+        now_ms = monotonic_ms()
+        start_ms, self._checked_ms = self._checked_ms, now_ms
+        calls = [*self._in_flight, *self._queue]
+        # A queued command waits for the node only if the socket's send buffer is full.
+        for call in calls if self._unsent else self._in_flight:
+            if call.progress_ms < self._progress_ms:
+                call.record_progress(self._progress_ms)
+            call.count_silence(start_ms, min(now_ms, self._check_due_ms))
+        silent_ms = calls[0].silent_ms if calls else 0
+        self._check_reachable(silent_ms)
+        self._fail_expired(calls, silent_ms, now_ms)
+        if not self._in_flight and not self._queue:
+            self._schedule_check(NEVER_MS)
+            return
+        steps_ms = [STEP_MS_MAX, *(call.step_ms(now_ms) for call in calls if self._is_awaited(call))]
+        if 2 * silent_ms < self._timeout_ms:
+            steps_ms.append(self._timeout_ms // 2 - silent_ms)
+        self._schedule_check(now_ms + max(CHECK_INTERVAL_MS_MIN, min(steps_ms)))
 
-    def _check_reachable(self) -> None:
+    def _fail_expired(self, calls: list[Call], silent_ms: int, now_ms: int) -> None:
+        """Fail calls as the class describes. The node has been silent for ``silent_ms``."""
+        is_hung = 2 * silent_ms >= self._timeout_ms
+        for call in filter(self._is_awaited, calls):
+            if call.is_expired(now_ms):
+                call.silent_ms = silent_ms
+                self._fail(call, call.timeout_error("the reply", call.address, maybe_executed=True))
+                if is_hung and now_ms >= call.end_ms:
+                    return self.abort(self._connection_lost_error(NOT_RESPONDING))
+            elif is_hung and call.is_retry_safe():
+                self._fail(call, self._connection_lost_error(NOT_RESPONDING))
+        if silent_ms >= self._timeout_ms:  # or else the commands of tasks that no longer wait would pile up
+            self.abort(self._connection_lost_error(NOT_RESPONDING))
+
+    def _check_reachable(self, silent_ms: int) -> None:
         """Abort the connection if a reply is overdue and the peer is unreachable, even if no task waits."""
-        if not self._in_flight or self._now_ms() - self._in_flight[0].sent_ms < REACHABILITY_CHECK_MS:
+        if silent_ms < REACHABILITY_CHECK_MS:
             self._connection.stop_probing()
             return
         try:
             self._connection.check_reachable()
         except ConnectionLostError as exc:
-            self.unresponsive = True
             self.abort(exc)
-
-    def _timeout_error(self) -> DeadlineExceededError:
-        return DeadlineExceededError("the reply", self._connection.address, maybe_executed=True)
 
     def _connection_lost_error(self, reason: str) -> ConnectionLostError:
         return ConnectionLostError(self._connection.address, reason)
@@ -304,7 +266,11 @@ class Multiplexer(ABC):
     def _close_socket(self) -> None:
         self._connection.close()
 
-    def abandon(self) -> None:
-        """Close this process's socket descriptor, in a forked child or after the event loop has stopped."""
+    def abandon(self, keep: Callable[[AsyncConnection], None]) -> None:
+        """Pass the connection to ``keep`` if it is idle, or else close it, without using the event loop."""
+        is_idle = not (self.closed or self._in_flight or self._queue)
         self.closed, self._open = True, False
-        self._connection.close()
+        if is_idle:
+            keep(self._connection)
+        else:
+            self._connection.close()

@@ -2,123 +2,83 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
-
-import anyio
-import attrs
+from collections.abc import Callable, Container
+from functools import cache, partial
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_dialing import NEW_CONNECTION
 from pycluster.client.connections.async_readiness import is_proactor
+from pycluster.client.connections.async_shared_attempt import SharedAttempt
+from pycluster.client.connections.async_spares import SpareConnections
+from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.connections.multiplexer import Multiplexer
-from pycluster.client.errors import ClusterError
 from pycluster.client.events import Reconnected
 from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
 
 
-@attrs.define(eq=False)
-class _ConnectAttempt:
-    """A connection attempt that one task makes on behalf of all waiting tasks.
-
-    Attributes:
-        done: Set when the attempt finishes.
-        error: The connection error, or None if the attempt succeeded or was cancelled.
-    """
-
-    done: anyio.Event = attrs.field(factory=anyio.Event)
-    error: ClusterError | None = None
-
-
 class Multiplexers:
-    """Opens multiplexed connections on demand. Use it from one event loop at a time."""
+    """Opens the multiplexed connections of one event loop on demand."""
 
-    def __init__(self, options: ClientOptions) -> None:
-        self._options = options
+    def __init__(self, options: ClientOptions, spares: SpareConnections) -> None:
+        self._options, self._spares = options, spares
         self._multiplexers: dict[Address, Multiplexer] = {}
-        self._attempts: dict[Address, _ConnectAttempt] = {}
+        self._attempts: dict[Address, SharedAttempt] = {}
 
     def get(self, address: Address) -> Multiplexer | None:
-        """Return the connection to a node, or None if there is no usable connection."""
+        """Return a usable connection to a node, or None if one must be opened."""
         multiplexer = self._multiplexers.get(address)
-        return multiplexer if multiplexer is not None and multiplexer.is_usable() else None
-
-    async def open(self, address: Address) -> Multiplexer:
-        """Connect, or wait for another task's attempt. The caller is responsible for the timeout.
-
-        Raises:
-            ConnectionFailedError, AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
-        """
-        while True:
-            if multiplexer := self.get(address):
-                return multiplexer
-            attempt = self._attempts.get(address)
-            if attempt is None or attempt.done.is_set():
-                attempt = _ConnectAttempt()
-                try:
-                    return await self._open(address, attempt)
-                finally:
-                    attempt.done.set()  # a signal handler's exception can skip the cleanup in `_open`
-            await attempt.done.wait()
-            if attempt.error is not None:
-                raise attempt.error
-
-    async def _open(self, address: Address, attempt: _ConnectAttempt) -> Multiplexer:
-        self._attempts[address] = attempt
-        try:
-            connection = await AsyncConnection.open(address, self._options)
-            old = self._multiplexers.get(address)
-            multiplexer = self._multiplexers[address] = _make_multiplexer(
-                connection, self._options.timeout_ms
-            )
-            if old is not None:
-                old.close()
-                self._options.tell(Reconnected(address))
+        if multiplexer is not None and multiplexer.is_usable():
             return multiplexer
-        except ClusterError as exc:
-            attempt.error = exc
-            raise
-        finally:
-            self._attempts.pop(address, None)
-            attempt.done.set()
+        connection = self._spares.take(address)
+        return None if connection is None else self._add(connection)
 
-    def force_reconnect(self, address: Address) -> None:
-        """Make the next command open a new connection. In-flight commands still get their replies."""
-        if multiplexer := self._multiplexers.get(address):
-            multiplexer.close()
+    async def open(self, address: Address, timer: CallTimer) -> Multiplexer:
+        """Connect, or wait for another task's attempt. Raises the errors of :meth:`AsyncConnection.open`."""
+        attempt = self._attempts.setdefault(address, SharedAttempt(NEW_CONNECTION, address))
+        while (multiplexer := self.get(address)) is None:
+            if opened := await attempt.run(partial(self._connect, address, timer), timer):
+                return opened
+        return multiplexer
 
-    def is_unresponsive(self, address: Address) -> bool:
-        """Return whether the node's connection has been marked as unresponsive."""
-        multiplexer = self._multiplexers.get(address)
-        return multiplexer is not None and multiplexer.unresponsive
+    async def _connect(self, address: Address, timer: CallTimer) -> Multiplexer:
+        return self._add(await AsyncConnection.open(address, self._options, timer))
+
+    def _add(self, connection: AsyncConnection) -> Multiplexer:
+        address, loop = connection.address, asyncio_loop()
+        old = self._multiplexers.get(address)
+        make = _multiplexer_class(loop is not None, is_proactor(loop))
+        multiplexer = self._multiplexers[address] = make(connection, self._options.timeout_ms)
+        if old is not None:
+            old.close()
+            self._options.tell(Reconnected(address))
+        return multiplexer
 
     def retain(self, known: Container[Address]) -> None:
-        """Close connections to nodes that have left the cluster."""
+        """Close the connections to all nodes that are not in ``known``, once they have their replies."""
+        self._attempts = {address: one for address, one in self._attempts.items() if address in known}
         for address in [address for address in self._multiplexers if address not in known]:
             self._multiplexers.pop(address).close()
 
-    def close(self) -> None:
-        """Close each connection once its in-flight commands have their replies."""
-        self.retain(())
-
-    def abandon(self) -> None:
-        """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
-        for multiplexer in self._multiplexers.values():
-            multiplexer.abandon()
-        self._multiplexers, self._attempts = {}, {}
+    def abandon(self, keep: Callable[[AsyncConnection], None]) -> None:
+        """Pass each idle connection to ``keep`` and close the others, without using the event loop."""
+        while self._multiplexers:
+            self._multiplexers.popitem()[1].abandon(keep)
 
 
+@cache
 @defer_forks()
-def _make_multiplexer(connection: AsyncConnection, timeout_ms: int) -> Multiplexer:
-    if is_proactor(asyncio_loop()):
+def _multiplexer_class(is_asyncio: bool, is_proactor_loop: bool) -> type[Multiplexer]:
+    if is_proactor_loop:
         from pycluster.client.connections.proactor_multiplexer import ProactorMultiplexer
 
-        return ProactorMultiplexer(connection, timeout_ms)
-    if asyncio_loop() is not None:
+        return ProactorMultiplexer
+    if is_asyncio:
         from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
 
-        return AsyncioMultiplexer(connection, timeout_ms)
+        return AsyncioMultiplexer
     from pycluster.client.connections.trio_multiplexer import TrioMultiplexer
 
-    return TrioMultiplexer(connection, timeout_ms)
+    return TrioMultiplexer

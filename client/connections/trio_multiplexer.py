@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Any, Final
+from typing import Any
 
 import outcome
 import trio
 
-from pycluster.client.connections.multiplexer import Call, Multiplexer
+from pycluster.client.connections.async_calls import Call
+from pycluster.client.connections.multiplexer import Multiplexer
 from pycluster.client.errors import ClusterError
-
-UNREAD_CHECK_AFTER_MS: Final = 5
-"""The age of a command after which the socket is polled before the timeouts are checked."""
+from pycluster.runtime.clock import monotonic_ms
 
 
 class _Waiter:
@@ -37,10 +36,13 @@ class TrioMultiplexer(Multiplexer):
     """
 
     _sending = False
-    _reading = False
+    _reading: trio.CancelScope | None = None
+    """The scope in which a task waits for data until the next check for timeouts."""
 
-    def _now_ms(self) -> int:
-        return int(trio.current_time() * 1_000)
+    def _schedule_check(self, due_ms: int) -> None:
+        self._check_due_ms = due_ms
+        if self._reading is not None:
+            self._reading.deadline = trio.current_time() + (due_ms - monotonic_ms()) / 1_000
 
     async def request(self, call: Call) -> Any:
         call.waiter = _Waiter()
@@ -59,17 +61,17 @@ class TrioMultiplexer(Multiplexer):
             if not self._sending and (self._queue or self._unsent):
                 await self._send_all()
             while waiter.result is None:
-                if self._reading:
+                if self._reading is not None:
                     await self._park(waiter)
                 else:
-                    await self._read(waiter)
+                    await self._read()
             return waiter.result.unwrap()
         finally:
             self.cancel(call)
 
     def cancel(self, call: Call) -> None:
         call.waiter = None
-        if not self._reading:
+        if self._reading is None:
             self._wake_next_reader()
 
     def _is_awaited(self, call: Call) -> bool:
@@ -102,23 +104,23 @@ class TrioMultiplexer(Multiplexer):
         waiter.task = trio.lowlevel.current_task()
         await trio.lowlevel.wait_task_rescheduled(abort)
 
-    async def _read(self, waiter: _Waiter) -> None:
+    async def _read(self) -> None:
         """Read the next chunk of data on behalf of all tasks."""
-        # Nothing reads this connection while its tasks wait for other nodes, so a reply that seems overdue
-        # may have arrived long ago.
-        is_late = self._in_flight and self._now_ms() - self._in_flight[0].sent_ms >= UNREAD_CHECK_AFTER_MS
-        if is_late and self._connection.is_readable():
-            self._receive()
-        timeout_s = self._check_timeouts() / 1_000
-        if waiter.result is not None:
-            return
-        self._reading = True
+        now_ms = monotonic_ms()
+        if now_ms >= self._check_due_ms:
+            # Nothing reads this connection while its tasks wait for other nodes. That time counts in full.
+            self._check_due_ms = now_ms
+            return self._check_timeouts()
+        scope = trio.move_on_after((self._check_due_ms - now_ms) / 1_000)
         try:
-            with trio.move_on_after(timeout_s), contextlib.suppress(trio.ClosedResourceError):
+            self._reading = scope
+            with scope, contextlib.suppress(trio.ClosedResourceError):
                 await trio.lowlevel.wait_readable(self._connection)
                 self._receive()
         finally:
-            self._reading = False
+            self._reading = None
+        if scope.cancelled_caught or monotonic_ms() >= self._check_due_ms:
+            self._check_timeouts()
 
     def _wake_next_reader(self) -> None:
         for call in self._in_flight:

@@ -1,116 +1,120 @@
-"""All connections of an async client: per node, two multiplexed connections and a pool."""
+"""The connections of an async client in one event loop: per node, two multiplexed ones and two pools."""
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Awaitable, Callable, Container
+from threading import get_ident
 from typing import Any
 
-import anyio
-
 from pycluster.client.address import Address
+from pycluster.client.connections.async_calls import Call, PipelinedCall
+from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnectionPool
-from pycluster.client.connections.event_loop import now_ms
-from pycluster.client.connections.multiplexer import Call
+from pycluster.client.connections.async_shared_attempt import SharedAttempt
+from pycluster.client.connections.async_spares import SpareConnections
+from pycluster.client.connections.event_loop import make_loop_check
+from pycluster.client.connections.multiplexer import NOT_RESPONDING, PAYLOAD_BYTES_MAX, Multiplexer
 from pycluster.client.connections.multiplexers import Multiplexers
-from pycluster.client.errors import FREE_CONNECTION, ClosedError, ClusterError, DeadlineExceededError
-from pycluster.client.options import ClientOptions
-
-
-def timeout_error(address: Address, *, was_sent: bool) -> DeadlineExceededError:
-    """Build the timeout error for a command. A command that was never sent was waiting for a connection."""
-    return DeadlineExceededError(
-        "the reply" if was_sent else FREE_CONNECTION, address, maybe_executed=was_sent
-    )
+from pycluster.client.errors import ClosedError, ClusterError, ConnectionLostError, is_local_timeout
+from pycluster.client.protocol.tokens import is_unknown_to_server
+from pycluster.client.routing.router import Router
 
 
 class AsyncConnections:
-    """The connections of one client. Use them from one event loop at a time.
+    """The connections of one client in one event loop. Create it in that loop.
 
     Attributes:
-        options: The client's settings.
         multiplexers: One multiplexed connection per node, for single commands.
         batch_multiplexers: A second multiplexed connection per node, for small batches, so that long batch
             replies do not delay single commands.
+        slot_fetch: Lets one task at a time fetch the slot table.
         closed: Whether the client has been closed.
+        thread_id: The thread in which the loop has last used the client.
+        is_current: Returns whether it is called from the loop, in that thread.
     """
 
-    def __init__(self, options: ClientOptions) -> None:
-        self.options = options
-        self.multiplexers = Multiplexers(options)
-        self.batch_multiplexers = Multiplexers(options)
+    def __init__(self, router: Router, spares: SpareConnections) -> None:
+        self._router, self._spares = router, spares
+        self.multiplexers = Multiplexers(router.options, spares)
+        self.batch_multiplexers = Multiplexers(router.options, spares)
+        self.slot_fetch = SharedAttempt("the slot table")
         self.closed = False
-        self._pools: dict[Address, AsyncConnectionPool] = {}
+        self._pools: dict[tuple[Address, bool], AsyncConnectionPool] = {}
+        self.bind_to_thread()
 
-    def pool_of(self, address: Address) -> AsyncConnectionPool:
-        """Return the node's pool of exclusive (not multiplexed) connections. Raises ClosedError."""
-        return self._pools.get(address) or self._make_pool(address)
+    def bind_to_thread(self) -> None:
+        """Record the calling thread. A stopped asyncio loop may continue in another one."""
+        self.thread_id, self.is_current = get_ident(), make_loop_check()
 
-    def _make_pool(self, address: Address) -> AsyncConnectionPool:
+    def request(self, call: Call, shared: Multiplexers | None) -> Awaitable[Any]:
+        """Send a call and wait for its reply. Pass an error that it raises to :meth:`handle_failure`.
+
+        Args:
+            call: The call.
+            shared: The multiplexed connections to use if the call is small, or None for a pooled connection.
+        """
+        if shared is None or len(call.payload) > PAYLOAD_BYTES_MAX:
+            return self._request_pooled(call)
+        multiplexer = shared.get(call.address)
+        return self._connect_and_request(call, shared) if multiplexer is None else multiplexer.request(call)
+
+    def open_multiplexer(self, call: Call, shared: Multiplexers | None) -> Multiplexer | None:
+        """Return the connection on which :meth:`request` would send the call at once, if there is one."""
+        return None if shared is None or len(call.payload) > PAYLOAD_BYTES_MAX else shared.get(call.address)
+
+    async def _connect_and_request(self, call: Call, shared: Multiplexers) -> Any:
         if self.closed:
             raise ClosedError("the client is closed")
-        pool = self._pools[address] = AsyncConnectionPool(address, self.options)
+        multiplexer = await shared.open(call.address, call)
+        try:
+            call.record_progress(call.progress_ms)
+            return await multiplexer.request(call)
+        finally:
+            if self.closed:
+                shared.retain(())
+
+    async def _request_pooled(self, call: Call) -> Any:
+        pool = self.pool_of(call.address, is_blocking=call.is_blocking)
+        borrowed: AsyncBorrowed = []
+        try:
+            connection = await pool.acquire(borrowed, call)
+            reply = await connection.request(call)
+            # A rejected ONCE leaves its transaction open.
+            if not (isinstance(call, PipelinedCall) and is_unknown_to_server(reply[-1])):
+                pool.release(borrowed)
+            return reply
+        finally:
+            pool.discard(borrowed)
+
+    def pool_of(self, address: Address, *, is_blocking: bool = False) -> AsyncConnectionPool:
+        """Return a node's pool of exclusive (not multiplexed) connections. Raises ClosedError.
+
+        Blocking commands have a pool of their own, so that they take no capacity from other commands.
+        """
+        pool = self._pools.get((address, is_blocking))
+        if pool is None:
+            if self.closed:
+                raise ClosedError("the client is closed")
+            pool = self._pools[address, is_blocking] = AsyncConnectionPool(
+                address, self._router, self._spares
+            )
         return pool
 
-    async def request_multiplexed(self, pool: Multiplexers, address: Address, call: Call, end_ms: int) -> Any:
-        """Open a multiplexed connection if necessary, then send ``call`` as :meth:`Multiplexer.request` does.
-
-        ``end_ms`` limits both steps. The connection takes over a fail-fast limit, because it detects silence.
-        """
-        if self.closed:
-            raise ClosedError("the client is closed")
-        with anyio.CancelScope(deadline=end_ms / 1_000) as scope:
-            multiplexer = await pool.open(address)
-            if call.limit_ms:
-                scope.deadline += (self.options.timeout_ms - call.limit_ms) / 1_000
-                call.limit_ms = max(1, end_ms - now_ms())
-            try:
-                return await multiplexer.request(call)
-            finally:
-                if self.closed:
-                    pool.close()
-        raise timeout_error(address, was_sent=call.was_sent)
-
-    async def request_pooled(
-        self, address: Address, payload: bytes, binary: bool, start_ms: int, deadline_ms: int, fail_fast: bool
-    ) -> Any:
-        """Send one command on a pooled connection and wait for its reply."""
-        pool = self.pool_of(address)
-        borrowed: AsyncBorrowed = []
-        was_sent = False
-        with anyio.CancelScope(deadline=deadline_ms / 1_000) as scope:
-            try:
-                connection = await pool.acquire(borrowed, now_ms=start_ms)
-                connection.fail_fast_scope = scope if fail_fast else None
-                was_sent = True
-                reply = await connection.call(payload, binary=binary)
-                pool.release(borrowed)
-            except ClusterError:
-                if borrowed:
-                    # The idle connections have probably failed too, and each would waste one attempt of a
-                    # later command.
-                    pool.drop_idle()
-                raise
-            finally:
-                pool.discard(borrowed)
-            return reply
-        pool.drop_idle()
-        raise timeout_error(address, was_sent=was_sent)
-
-    def drop_idle(self, address: Address) -> None:
-        """Close a node's idle pooled connections, which have probably failed along with the node's
-        multiplexed connection.
-        """
-        if pool := self._pools.get(address):
-            pool.drop_idle()
-
-    def is_unresponsive(self, address: Address) -> bool:
-        """Return whether either multiplexed connection to the node has been marked as unresponsive."""
-        return self.multiplexers.is_unresponsive(address) or self.batch_multiplexers.is_unresponsive(address)
+    def handle_failure(self, address: Address, error: ClusterError) -> None:
+        """Close a node's idle connections after one has failed. Each would waste an attempt of a command."""
+        if is_local_timeout(error):
+            return
+        if isinstance(error, ConnectionLostError) and error.reason == NOT_RESPONDING:
+            self._router.refresh.request(unresponsive=address)
+        self._spares.drop(address)
+        for is_blocking in (False, True):
+            if pool := self._pools.get((address, is_blocking)):
+                pool.drop_idle()
 
     def retain(self, known: Container[Address]) -> None:
         """Close connections to nodes that have left the cluster."""
-        for address in [address for address in self._pools if address not in known]:
-            self._pools.pop(address).close()
+        for key in [key for key in self._pools if key[0] not in known]:
+            self._pools.pop(key).close()
         self.multiplexers.retain(known)
         self.batch_multiplexers.retain(known)
 
@@ -119,10 +123,9 @@ class AsyncConnections:
         self.closed = True
         self.retain(())
 
-    def abandon(self) -> None:
-        """Close this process's socket descriptors, in a forked child or after the event loop has stopped."""
-        for pool in self._pools.values():
-            pool.abandon()
-        self._pools = {}
-        self.multiplexers.abandon()
-        self.batch_multiplexers.abandon()
+    def abandon(self, keep: Callable[[AsyncConnection], None]) -> None:
+        """Pass each idle connection to ``keep``, in a forked child or after the event loop has closed."""
+        while self._pools:
+            self._pools.popitem()[1].abandon(keep)
+        self.multiplexers.abandon(keep)
+        self.batch_multiplexers.abandon(keep)

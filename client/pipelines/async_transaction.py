@@ -14,6 +14,7 @@ from pycluster.client.errors import (
     ConnectionFailedError,
     ConnectionLostError,
     DeadlineExceededError,
+    is_local_timeout,
 )
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.queue import COMPLETED_AWAITABLE
@@ -114,8 +115,9 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
             return replies
         except ClusterError as exc:
             self.reset()
-            unresponsive = exchange.node if isinstance(exc, DeadlineExceededError) else None
-            self._executor.router.refresh.request(unresponsive=unresponsive)
+            if not is_local_timeout(exc):
+                unresponsive = exchange.node if isinstance(exc, DeadlineExceededError) else None
+                self._executor.router.refresh.request(unresponsive=unresponsive)
             if isinstance(exc, ConnectionLostError) and exchange.read_only:
                 raise ConnectionFailedError(exc.address, exc.reason) from exc
             raise

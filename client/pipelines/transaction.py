@@ -13,6 +13,7 @@ from pycluster.client.errors import (
     ConnectionFailedError,
     ConnectionLostError,
     DeadlineExceededError,
+    is_local_timeout,
 )
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.transaction_steps import Exchange, RefreshSlots, Step, Steps, TransactionSteps
@@ -110,8 +111,9 @@ class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
             return replies
         except ClusterError as exc:
             self.reset()
-            unresponsive = exchange.node if isinstance(exc, DeadlineExceededError) else None
-            self._executor.router.refresh.request(unresponsive=unresponsive)
+            if not is_local_timeout(exc):
+                unresponsive = exchange.node if isinstance(exc, DeadlineExceededError) else None
+                self._executor.router.refresh.request(unresponsive=unresponsive)
             if isinstance(exc, ConnectionLostError) and exchange.read_only:
                 raise ConnectionFailedError(exc.address, exc.reason) from exc
             raise

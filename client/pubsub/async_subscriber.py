@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-import anyio
-
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_readiness import wait_any, wait_readable
-from pycluster.client.connections.event_loop import now_ms
-from pycluster.client.errors import ClusterError, DeadlineExceededError
+from pycluster.client.connections.async_timer import CallTimer
+from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pubsub.subscriptions import Connect, RefreshSlots, Send, SubscriberSteps, WaitReadable
 
@@ -27,12 +25,10 @@ class AsyncSubscriber(SubscriberSteps):
             return await wait_any(wait_readable, sockets, step.wait_ms / 1_000)
         options = self._executor.options
         try:
-            with anyio.move_on_after(options.timeout_s):
-                if isinstance(step, Connect):
-                    return await AsyncConnection.open(step.node, options)
-                if isinstance(step, Send):
-                    return await step.connection.write(step.payload)
-                return await self._executor.refresh_slots_if_due(now_ms() + options.timeout_ms)
-            return DeadlineExceededError("a subscription", None, maybe_executed=True)
+            if isinstance(step, Connect):
+                return await AsyncConnection.open(step.node, options, CallTimer.after(options.timeout_ms))
+            if isinstance(step, Send):
+                return await step.connection.write_with_timeout(step.payload, options.timeout_ms)
+            return await self._executor.refresh_slots_within(options.timeout_ms)
         except ClusterError as exc:
             return exc

@@ -10,7 +10,6 @@ from typing import Any
 import anyio
 import pytest
 import trio
-import trio.testing
 from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
 from support.waiting import wait_until
 
@@ -50,7 +49,7 @@ def test_run_each_sends_concurrently_and_returns_errors_in_order(backend: str, c
                 assert await client.get(key) == key.encode()
             results = await client.run_each(reads("foo", "odd", "bar"))
             assert [results[0], type(results[1]), results[2]] == [b"foo", WrongTypeError, b"bar"]
-            multiplexers = client._executor.connections.multiplexers
+            multiplexers = client._executor._loops.current().multiplexers
             assert all(multiplexers.get(server.address) for server in (one, two))
 
     with ScriptedServer(rendezvous) as one, ScriptedServer(rendezvous) as two:
@@ -80,25 +79,16 @@ def test_run_each_retries_concurrently(backend: str) -> None:
 
 
 def test_trio_task_gets_a_reply_that_arrived_while_it_waited_for_a_hung_node() -> None:
-    clock = trio.testing.MockClock()
-
     async def main() -> None:
-        async with AsyncCluster(*healthy.address) as client, trio.open_nursery() as nursery:
+        async with AsyncCluster(*healthy.address) as client:
             assert await client.run_each(reads("a", "b")) == [b"a", b"b"]
             hung.script = reply_sequence(b"")
-            nursery.start_soon(expire_budget, client)
             results = await client.run_each(reads("foo", "bar"), RetryBudget(500, 0))
             assert [results[0], type(results[1])] == [b"foo", DeadlineExceededError]
 
-    async def expire_budget(client: AsyncCluster[bytes]) -> None:
-        multiplexer = client._executor.connections.multiplexers.get(healthy.address)
-        assert multiplexer is not None
-        wait_until(multiplexer._connection.is_readable, "the healthy node's reply")
-        clock.jump(0.6)
-
     with ScriptedServer(echo) as healthy, ScriptedServer(echo) as hung:
         healthy.slots = hung.slots = slots_reply(hung.address, healthy.address)
-        trio.run(main, clock=clock)
+        trio.run(main)
 
 
 @BACKENDS

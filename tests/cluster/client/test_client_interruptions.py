@@ -21,11 +21,12 @@ from support.waiting import wait_until
 
 from pycluster import client as client_package
 from pycluster.client import AsyncCluster, Cluster
-from pycluster.client.connections import multiplexers
+from pycluster.client.connections import async_shared_attempt
+from pycluster.client.connections.async_calls import Call
 from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
-from pycluster.client.connections.multiplexer import Call
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.client.protocol.resp import pack
+from pycluster.runtime.clock import monotonic_ms
 
 CLIENT_DIRECTORY = client_package.__path__[0]
 
@@ -129,11 +130,12 @@ def test_interrupted_connection_attempt_does_not_block_later_attempts() -> None:
     with ScriptedServer(echo) as server, asyncio.Runner() as runner:
         client = AsyncCluster(*server.address, timeout_s=30)
         runner.run(client.connect())
-        shared = client._executor.connections.multiplexers
+        (connections,) = client._executor._loops._by_loop.values()
+        shared = connections.multiplexers
         for step in itertools.count(1):
-            shared.close()
-            completed = not interrupt(lambda: runner.run(read(client)), step, multiplexers.__file__)
-            shared.close()
+            shared.retain(())
+            completed = not interrupt(lambda: runner.run(read(client)), step, async_shared_attempt.__file__)
+            shared.retain(())
             assert runner.run(read(client)) == b"k", f"after step {step}"
             if completed:
                 break
@@ -154,8 +156,9 @@ def test_command_times_out_after_an_interrupted_timeout_check(monkeypatch: pytes
         async with AsyncCluster(*server.address, timeout_s=30) as client:
             connection = await client._executor.open("k", None)
             multiplexer = AsyncioMultiplexer(connection, timeout_ms=20)
+            call = Call(server.address, pack(("INCR", "k")), False, monotonic_ms(), monotonic_ms() + 20, 20)
             with pytest.raises(DeadlineExceededError):
-                await asyncio.wait_for(multiplexer.request(Call(pack(("INCR", "k")), False, False)), 30)
+                await asyncio.wait_for(multiplexer.request(call), 30)
 
     monkeypatch.setattr(AsyncioMultiplexer, "_on_timer", on_timer)
     with ScriptedServer(lambda _: b"") as server:

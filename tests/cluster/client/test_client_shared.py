@@ -14,14 +14,14 @@ from support.forks import FORKS
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster
+from pycluster.client.connections.async_calls import Call
 from pycluster.client.connections.async_connection import AsyncConnection
-from pycluster.client.connections.multiplexer import Call
 from pycluster.client.errors import (
     ConnectionLostError,
     DeadlineExceededError,
-    UsageError,
 )
 from pycluster.client.protocol.resp import pack
+from pycluster.runtime.clock import monotonic_ms
 
 BACKENDS = pytest.mark.parametrize("backend", ["asyncio", "trio"])
 
@@ -61,7 +61,7 @@ def test_ip_address_skips_dns_resolution(backend: str, monkeypatch: pytest.Monke
         async with AsyncCluster(*server.address, timeout_s=60, connect_timeout_s=30) as client:
             assert await client.get("a") == b"a"
 
-    monkeypatch.setattr("pycluster.client.connections.async_connection.resolve", None)
+    monkeypatch.setattr("pycluster.client.connections.async_dialing.resolve", None)
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)
 
@@ -77,9 +77,10 @@ def test_closing_while_connecting_leaks_no_connection(backend: str, monkeypatch:
             await client.aclose()
             return connection
 
+        connections = client._executor._loops.current()
         monkeypatch.setattr(AsyncConnection, "open", open_late)
         assert await client.get("key") == b"key"
-        assert client._executor.connections.multiplexers._multiplexers == {}
+        assert connections.multiplexers._multiplexers == {}
 
     with ScriptedServer(echo) as server:
         anyio.run(main, backend=backend)
@@ -94,20 +95,23 @@ def test_asyncio_commands_behind_a_full_send_buffer_time_out(is_awaited: bool) -
         resumed.wait()
         return b""
 
+    def new_call(payload: bytes, limit_ms: int) -> Call:
+        return Call(server.address, payload, False, monotonic_ms(), monotonic_ms() + 60_000, limit_ms)
+
     async def main() -> None:
         async with AsyncCluster(*server.address) as client:
             assert await client.get("a") == b"a"
             server.script = hang
-            multiplexer = client._executor.connections.multiplexers.get(server.address)
+            multiplexer = client._executor._loops.current().multiplexers.get(server.address)
             assert multiplexer is not None
             # The first payload is larger than the socket's buffers, so the second one stays in the queue.
             for payload in (pack(("GET", "a")) + pack(("GET", bytes(64 << 20))), pack(("GET", "a"))):
-                multiplexer.submit(abandoned := Call(payload, False, True))
+                multiplexer.submit(abandoned := new_call(payload, 60_000))
                 multiplexer.cancel(abandoned)
             assert multiplexer._queue
             if is_awaited:
                 with pytest.raises(DeadlineExceededError):
-                    await asyncio.wait_for(multiplexer.request(Call(pack(("GET", "b")), False, True, 10)), 20)
+                    await asyncio.wait_for(multiplexer.request(new_call(pack(("GET", "b")), 10)), 20)
             else:
                 multiplexer._timeout_ms = 10
                 await asyncio.to_thread(wait_until, lambda: multiplexer.closed, "the connection to close")
@@ -182,18 +186,3 @@ def test_fork_inside_an_event_loop_does_not_affect_the_parent_connections(fork) 
 
     with ScriptedServer(echo) as server:
         asyncio.run(main())
-
-
-def test_using_a_client_from_two_running_event_loops_is_rejected() -> None:
-    async def main() -> None:
-        assert await client.get("a") == b"a"
-        with pytest.raises(UsageError, match="another event loop"):
-            await anyio.to_thread.run_sync(lambda: asyncio.run(_get_once(client)))
-
-    with ScriptedServer(echo) as server:
-        client = AsyncCluster(*server.address)
-        asyncio.run(main())
-
-
-async def _get_once(client: AsyncCluster[bytes]) -> None:
-    await client.get("a")

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pycluster.client.address import Address
-from pycluster.client.connect_timing import ConnectTimer
 from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.handshake import handshake_steps
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
@@ -154,11 +154,10 @@ def test_errors_of_optional_handshake_commands_are_ignored() -> None:
 def test_handshake_reports_the_refusal_although_the_server_disconnects(is_async: bool, refusal: str) -> None:
     def connect() -> object:
         if is_async:
-            return asyncio.run(AsyncConnection._from_socket(client, NODE, options, timer))
+            return asyncio.run(AsyncConnection._from_socket(client, NODE, options, CallTimer.after(60_000)))
         return Connection._from_socket(client, NODE, options, TimeLimit.within(60_000))
 
     options = ClientOptions()
-    timer = ConnectTimer(options.latency, 60_000, 120_000)
     client, server = socket.socketpair()
     with client, server:
         server.sendall(f"-{refusal}\r\n".encode())
