@@ -40,6 +40,10 @@ if TYPE_CHECKING:
 
 RECV_TIMEOUT_MS: Final = 2
 """The value of ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by then."""
+FAST_SETUP_MS: Final = 100
+"""The longest setup that is recorded if the node answered the handshake promptly. It widens no limit."""
+SETUP_PER_SILENCE: Final = 6
+"""A setup has about three round trips, and the handshake measures at least half of one as silence."""
 
 
 class Connection(Channel):
@@ -54,10 +58,11 @@ class Connection(Channel):
             the TLS socket, if any. None unless the socket is open and in blocking mode.
     """
 
-    __slots__ = ("_blocking_recv", "raw_io")
+    __slots__ = ("_blocking_recv", "_silent_ms", "raw_io")
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
+        self._silent_ms = 0  # the total of all waits that have found no data
         # gevent sockets ignore SO_RCVTIMEO and would block forever.
         recv = (
             accelerator.load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
@@ -97,7 +102,7 @@ class Connection(Channel):
             address_infos = resolve_numeric(dialed) or resolve(dialed, options.latency)
             start_ms = clock.monotonic_ms()
             connection = cls._from_socket(_connect(dialed, address_infos, limit), address, options, limit)
-            options.latency.setup_ms = clock.monotonic_ms() - start_ms
+            connection._record_setup(options, start_ms)
         except DeadlineExceededError as exc:
             exc.maybe_executed = False
             if exc.is_local:
@@ -132,7 +137,7 @@ class Connection(Channel):
             if isinstance(exc, DeadlineExceededError):
                 raise
             return None
-        options.latency.setup_ms = clock.monotonic_ms() - start_ms
+        connection._record_setup(options, start_ms)
         return connection
 
     @classmethod
@@ -152,6 +157,11 @@ class Connection(Channel):
             sock.close()
             raise
         return connection
+
+    def _record_setup(self, options: ClientOptions, start_ms: int) -> None:
+        """Measure the setup, which widens fail-fast limits. Local delays must not, so silence caps it."""
+        longest_ms = FAST_SETUP_MS + SETUP_PER_SILENCE * self._silent_ms
+        options.latency.setup_ms = min(clock.monotonic_ms() - start_ms, longest_ms)
 
     def close(self) -> None:
         self.raw_io = None  # another file may get the same descriptor
@@ -280,6 +290,7 @@ class Connection(Channel):
             if wait_ready(interests, min(remaining_ms, interval_ms)):
                 self.stop_probing()
                 return
+            self._silent_ms += max(0, min(remaining_ms, interval_ms))
             previous_bytes, queued_bytes = queued_bytes, tcp.unacknowledged_bytes(self.raw_socket)
             if queued_bytes < previous_bytes:  # the kernel is still uploading the command
                 since_ms = clock.monotonic_ms()

@@ -102,8 +102,12 @@ class Executor:
             if type(reply) is not Attempt:
                 return reply
             reply.session = session
-            return self._retry(reply, TimeLimit(*fields), retries_max)
+            reply = self._retry(reply, TimeLimit(*fields), retries_max)
+            if isinstance(reply, Exception):
+                raise reply
+            return reply
         finally:
+            reply = None  # a cycle through the traceback would keep a dropped client's connections open
             if session is not None:
                 tokens.release(session)
 
@@ -128,9 +132,9 @@ class Executor:
         try:
             if failed:
                 batch = Batch(self.router, now_ms + timeout_ms, retries_max)
-                collect_replies = batch.add_fan_out(fan_out)
+                collect_replies, now_ms = batch.add_fan_out(fan_out), clock.monotonic_ms()
                 limit = _charge(batch, TimeLimit(*fields), _silence_of(one.error for one in failed))
-                batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
+                batch.handle_first_attempt(session, failed, now_ms=now_ms)
                 self.run_batch(batch, limit)
                 collect_replies()
             return fan_out.results()
@@ -150,21 +154,15 @@ class Executor:
 
     def resume(self, attempt: Attempt, timeout_ms: int) -> Any:
         """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
-        try:
-            return self._retry(attempt, TimeLimit.within(timeout_ms))
-        except ClusterError as exc:
-            return exc
+        return self._retry(attempt, TimeLimit.within(timeout_ms))
 
     def _retry(self, attempt: Attempt, limit: TimeLimit, retries_max: int | None = None) -> Any:
-        """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
+        """Retry a command as a one-item batch, and return its reply or its final error."""
         batch, start_ms = Batch(self.router, limit.deadline_ms(limit.start_ms), retries_max), limit.start_ms
+        now_ms = clock.monotonic_ms()
         limit = _charge(batch, limit, _silence_of([attempt.error]))
-        item = batch.add_attempted(
-            attempt, timeout_ms=batch.deadline_ms - start_ms, now_ms=clock.monotonic_ms()
-        )
+        item = batch.add_attempted(attempt, timeout_ms=batch.deadline_ms - start_ms, now_ms=now_ms)
         self.run_batch(batch, limit)
-        if isinstance(item.reply, Exception):
-            raise item.reply
         return item.reply
 
     def execute_parts(self, parts: Sequence[Part], timeout_ms: int) -> list[Any]:
@@ -234,8 +232,8 @@ class Executor:
         # A round holds all its connections while any of its commands blocks.
         pool_of = partial(self._transport.pool_of, is_blocking=block_ms > 0)
         run_round_trips(trips, pool_of, now_ms, limit.for_step(silence_ms, block_ms))
-        limit = _charge(batch, limit, _silence_of(trip.error for trip in trips))
         now_ms = clock.monotonic_ms()
+        limit = _charge(batch, limit, _silence_of(trip.error for trip in trips))
         for share, trip in zip(shares, trips, strict=True):
             batch.handle_replies(share, trip.replies, trip.error, now_ms=now_ms)
         return limit

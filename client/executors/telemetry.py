@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
@@ -16,8 +17,8 @@ from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
 
 if TYPE_CHECKING:
-    from opentelemetry.metrics import Counter, Histogram, Meter
-    from opentelemetry.trace import Tracer
+    from opentelemetry.metrics import Counter, Histogram, Meter, MeterProvider
+    from opentelemetry.trace import Tracer, TracerProvider
 
 INSTRUMENTATION_SCOPE: Final = "pycluster.client"
 DURATION_BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)
@@ -52,12 +53,8 @@ class Telemetry:
             from opentelemetry import metrics, trace
         except ImportError:
             return None
-        meter = metrics.get_meter(INSTRUMENTATION_SCOPE)
         return cls(
-            trace.get_tracer(INSTRUMENTATION_SCOPE),
-            _duration_histogram(meter),
-            meter.create_counter("pycluster.client.events", "{event}", "Redirects, retries and reconnects."),
-            meter.create_counter("pycluster.cache.stale_hits", "{hit}", "Verified hits that were stale."),
+            *_instruments(trace.get_tracer_provider(), metrics.get_meter_provider()),
             {
                 "db.system.name": "redis",
                 "db.namespace": str(database),
@@ -122,6 +119,20 @@ class Telemetry:
         else:
             self.events.add(1, {"event": kind})
         trace.get_current_span().add_event(kind, _event_attributes(event))
+
+
+@functools.lru_cache(maxsize=1)
+def _instruments(
+    tracer_provider: TracerProvider, meter_provider: MeterProvider
+) -> tuple[Tracer, Histogram, Counter, Counter]:
+    """Create the instruments that all clients share, because a provider never frees a meter."""
+    meter = meter_provider.get_meter(INSTRUMENTATION_SCOPE)
+    return (
+        tracer_provider.get_tracer(INSTRUMENTATION_SCOPE),
+        _duration_histogram(meter),
+        meter.create_counter("pycluster.client.events", "{event}", "Redirects, retries and reconnects."),
+        meter.create_counter("pycluster.cache.stale_hits", "{hit}", "Verified hits that were stale."),
+    )
 
 
 def _duration_histogram(meter: Meter) -> Histogram:

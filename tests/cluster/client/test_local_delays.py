@@ -1,0 +1,261 @@
+"""The blocking client's own waits are served in order, and never count as the silence of a node."""
+
+import contextlib
+import gc
+import itertools
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
+from client_servers.tls import TlsProxy, make_certificate
+from support.waiting import wait_until
+
+from pycluster.client import Cluster
+from pycluster.client.connections import connection, tcp
+from pycluster.client.errors import DeadlineExceededError, WrongTypeError
+from pycluster.client.patterns.steps.steps import read_request
+from pycluster.client.routing.circuit_breaker import RetryBudget
+from pycluster.client.routing.outages import assess_failure
+from pycluster.runtime import clock
+
+BUDGET = RetryBudget(10_000, 2)
+GET = read_request("GET", "k")
+
+
+@pytest.fixture
+def server():
+    with ScriptedServer(echo) as server:
+        yield server
+
+
+@pytest.fixture
+def threads():
+    with ThreadPoolExecutor(8) as threads:
+        yield threads
+
+
+@pytest.fixture
+def stall(monkeypatch):
+    """A function that advances the clock by the given seconds, as a suspension of this process would."""
+    offset_ns = [0]
+
+    def monotonic_ns():
+        return time.monotonic_ns() + offset_ns[0]
+
+    def stall(seconds):
+        offset_ns[0] += seconds * 10**9
+
+    monkeypatch.setattr(clock, "monotonic_ns", monotonic_ns)
+    monkeypatch.setattr(clock, "monotonic_ms", lambda: monotonic_ns() // 10**6)
+    return stall
+
+
+def hold_only_connection(client):
+    """Return a transaction that occupies the pool until it is reset, and the pool."""
+    transaction = client.pipeline(transaction=True)
+    transaction.watch("k")
+    return transaction, client._executor.pool_of(client.primaries[0])
+
+
+def test_waiters_are_served_in_order_and_not_overtaken(server, threads, implementation):
+    with Cluster(*server.address, pool_size_max=1) as client:
+        pool = client._executor.pool_of(server.address)
+        entry = pool.take_entry()
+        for number in range(5):
+            threads.submit(client.get, str(number))
+            wait_until(lambda count=number + 1: len(pool.waiters) == count, "the next waiter")
+        pool.return_entry(entry)  # the accelerator has not yet notified the waiters
+        client.get("late")
+        assert [command[1] for command in server.received] == [b"0", b"1", b"2", b"3", b"4", b"late"]
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_wait_for_the_pool_leaves_the_fail_fast_limit_for_a_retry(server, threads, stall, is_batch):
+    with Cluster(*server.address, pool_size_max=1, timeout_s=600) as client:
+        transaction, pool = hold_only_connection(client)
+        server.script = reply_sequence(b"-TRYAGAIN later\r\n", b"+v\r\n")
+        call = (client.run_each, [GET]) if is_batch else (client.run, GET)
+        result = threads.submit(*call, BUDGET)
+        wait_until(lambda: bool(pool.waiters), "the waiter")
+        stall(60)
+        transaction.reset()
+        assert result.result() == ([b"v"] if is_batch else b"v")
+
+
+def test_pool_timeout_is_local_and_blames_no_node(server, threads, stall):
+    with Cluster(*server.address, pool_size_max=1, timeout_s=600) as client:
+        transaction, pool = hold_only_connection(client)
+        result = threads.submit(client.run, GET, BUDGET)
+        wait_until(lambda: bool(pool.waiters), "the waiter")
+        stall(601)
+        with transaction, pytest.raises(DeadlineExceededError, match="pool_size_max") as caught:
+            result.result()
+        assert caught.value.is_local
+        assert not client._executor.router.refresh.unresponsive
+
+
+def test_only_fail_fast_waiters_leave_when_the_breaker_opens(server, threads):
+    with Cluster(*server.address, pool_size_max=1, timeout_s=600) as client:
+        transaction, pool = hold_only_connection(client)
+        hurried, patient = (
+            threads.submit(client.run, GET, RetryBudget(600_000, 2)),
+            threads.submit(client.get, "k"),
+        )
+        wait_until(lambda: len(pool.waiters) == 2, "both waiters")
+        client.breaker.trip("k")
+        with transaction:
+            assert assess_failure(hurried.exception(60), is_admission=True).falls_back
+        assert patient.result() == b"k"
+
+
+@pytest.mark.parametrize("is_tls", [False, True])
+def test_stalls_while_connecting_and_loading_slots_are_not_silence(
+    server, stall, monkeypatch, tmp_path, is_tls
+):
+    def stall_and_wait(interests, timeout_ms):
+        ready = wait_ready(interests, 60_000)
+        stall(60)
+        # A timer of gevent, or a signal handler, can end a wait although data has arrived.
+        return [] if timeout_ms > 0 and len(interests) == 1 and not next(turns) else ready
+
+    if is_tls and shutil.which("openssl") is None:
+        pytest.skip("needs openssl to create a certificate")
+    wait_ready, turns = connection.wait_ready, itertools.cycle([False, True])
+    with contextlib.ExitStack() as stack:
+        address, settings = server.address, {}
+        if is_tls:
+            certificate, key = make_certificate(tmp_path)
+            address = stack.enter_context(TlsProxy(server.address, certificate, key)).address
+            settings = {"ssl": True, "ssl_ca_certs": str(certificate)}
+        monkeypatch.setattr(connection, "wait_ready", stall_and_wait)
+        monkeypatch.setattr(connection, "CAN_MIX_BLOCKING_CALLS", False)  # so that every reply needs a wait
+        client = stack.enter_context(contextlib.closing(Cluster(*address, timeout_s=6_000, **settings)))
+        assert client.run(GET, BUDGET) == b"k"
+        assert server.connections == 1
+
+
+def test_call_that_has_stalled_past_its_timeout_blames_no_node(server, stall):
+    def stall_and_remap(address):
+        stall(601)
+        return address
+
+    server.handshake_replies[b"HELLO"] = b""
+    client = Cluster(*server.address, timeout_s=600, address_remap=stall_and_remap)
+    with pytest.raises(DeadlineExceededError) as caught:
+        client.run(GET, BUDGET)
+    assert (caught.value.is_local, caught.value.maybe_executed) == (True, False)
+    assert not client._executor.router.refresh.is_failing
+
+
+def test_stall_while_connecting_does_not_slow_the_detection_of_outages(server, stall, monkeypatch):
+    def connect_and_stall(*args):
+        sock = connect(*args)
+        stall(500)
+        return sock
+
+    connect = connection._connect
+    monkeypatch.setattr(connection, "_connect", connect_and_stall)
+    with Cluster(*server.address, timeout_s=6_000) as client:
+        assert client.breaker.budget.limit_ms < 500_000
+
+
+def test_slot_table_is_refreshed_although_the_pool_is_exhausted(server):
+    server.slots = slots_reply(server.address)
+    with Cluster(*server.address, pool_size_max=1) as client, hold_only_connection(client)[0]:
+        client._executor.reload_slots()
+        assert server.slots_queries == 2
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the size of the send queue")
+def test_upload_from_the_kernels_send_queue_is_progress(server, stall, monkeypatch):
+    def drain_slowly(_sock):
+        stall(6)
+        if not (queued := next(sizes, 0)):
+            server.push(b"+v\r\n")
+        return queued
+
+    left, right = socket.socketpair()
+    with left, right:
+        left.send(b"unread")
+        assert tcp.unacknowledged_bytes(left) > 0
+    sizes = iter([2, 1])
+    with Cluster(*server.address, timeout_s=600) as client:
+        server.script = reply_sequence(b"")
+        monkeypatch.setattr(tcp, "unacknowledged_bytes", drain_slowly)
+        assert client.run(GET, BUDGET) == b"v"
+
+
+@pytest.mark.parametrize("is_pipelined", [False, True])
+def test_blocking_commands_leave_the_pool_to_other_commands(server, threads, implementation, is_pipelined):
+    def block_until_released(command):
+        if command[0] == b"BLPOP":
+            released.wait(60)
+            return b"_\r\n"
+        return echo(command)
+
+    def block():
+        return (
+            client.pipeline().get("k").blpop("jobs", 0).execute()[1]
+            if is_pipelined
+            else client.blpop("jobs", 0)
+        )
+
+    server.script, released = block_until_released, threading.Event()
+    with Cluster(*server.address, pool_size_max=1) as client:
+        blocked = threads.submit(block)
+        wait_until(lambda: any(command[0] == b"BLPOP" for command in server.received), "BLPOP")
+        try:
+            assert client.get("k") == b"k"
+            assert not blocked.done()
+        finally:
+            released.set()
+        assert blocked.result() is None
+
+
+def test_dropped_client_closes_its_connections_without_a_garbage_collection(server, implementation):
+    server.script = reply_sequence(b"+v\r\n", b"-WRONGTYPE no\r\n")
+    gc.disable()
+    try:
+        client = Cluster(*server.address)
+        assert client.get("k") == b"v"
+        with contextlib.suppress(WrongTypeError):
+            client.get("k")
+        sock = client._executor.pool_of(server.address)._entries._free[-1].connection.raw_socket
+        del client
+        assert sock.fileno() == -1
+    finally:
+        gc.enable()
+
+
+def test_short_lived_clients_leave_no_objects_behind():
+    def count_objects(clients):
+        for _ in range(clients):
+            Cluster("127.0.0.1", 1)
+        gc.collect()
+        return len(gc.get_objects())
+
+    before = count_objects(1)
+    assert count_objects(500) - before < 500
+
+
+LATE_PATCH = """
+import sys
+from pycluster.client import Cluster
+client = Cluster(sys.argv[1], int(sys.argv[2]), pool_size_max=1, timeout_s=30, connect_timeout_s=30)
+from gevent import monkey; monkey.patch_all()
+import gevent
+greenlets = [gevent.spawn(client.get, "k") for _ in range(20)]
+assert [greenlet.get() for greenlet in greenlets] == [b"v"] * 20
+"""
+
+
+def test_client_that_was_created_before_gevents_patch_yields_in_all_its_waits(server):
+    pytest.importorskip("gevent")
+    server.script = reply_sequence(b"-TRYAGAIN later\r\n", b"+v\r\n")
+    subprocess.run([sys.executable, "-c", LATE_PATCH, *map(str, server.address)], check=True, timeout=120)
