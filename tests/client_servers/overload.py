@@ -16,7 +16,7 @@ import sys
 import threading
 import time
 import uuid
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from typing import Any
 
@@ -37,8 +37,10 @@ BUSY_BURST_S, BEFORE_STALL_S, STALL_S, AFTER_STALL_S = 0.02, 0.7, 1.3, 0.7
 TIMEOUT_S = 100
 """Longer than any local wait. The one-second limit for a silent node keeps its default."""
 TTL_S = 3_600
-STARVATION_FACTOR = 5
-"""A caller starves if the median caller of its API completes this many times as many rounds."""
+STARVATION_FACTOR = 10
+"""Callers starve if the fastest caller of an API is this many times as fast as the median caller, or the
+median caller as the slowest.
+"""
 PERMANENT_KEYS = ("a", "b", "c")
 
 
@@ -59,12 +61,13 @@ class Api:
 class Application(logging.Handler):
     """The callers' workload and their findings, which include the client's warnings."""
 
-    def __init__(self, apis: list[Api], sleep: Callable[[float], Any]) -> None:
+    def __init__(self, apis: list[Api], callers: int, sleep: Callable[[float], Any]) -> None:
         super().__init__(logging.WARNING)
         self.apis, self._sleep, self.is_running = apis, sleep, True
         self.findings: list[str] = []
+        self._unstarted = set(range(callers))
         self._holders: dict[str, set[int]] = {api.name: set() for api in apis}
-        self._rounds: dict[str, list[int]] = {api.name: [] for api in apis}
+        self._rounds: dict[str, list[int]] = defaultdict(list)
         logging.getLogger("pycluster").addHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -77,6 +80,7 @@ class Application(logging.Handler):
 
     async def call(self, number: int) -> None:
         api = self.apis[number % len(self.apis)]
+        self._unstarted.remove(number)
         try:
             await (self._use_values if number % LOCKERS_SHARE else self._use_lock)(api, number)
         except Exception as error:
@@ -97,17 +101,17 @@ class Application(logging.Handler):
             native_sleep(2 * BUSY_BURST_S)
 
     def report(self) -> dict[str, Any]:
-        starved = sum(
-            STARVATION_FACTOR * count < statistics.median(counts)
-            for counts in self._rounds.values()
-            for count in counts
-        )
+        starved = {}
+        for name, counts in self._rounds.items():
+            fewest, median, most = spread = min(counts), statistics.median(counts), max(counts)
+            if max(most / median, median / fewest) > STARVATION_FACTOR:
+                starved[name] = spread
         rounds = sum(map(sum, self._rounds.values()))
         return {"findings": Counter(self.findings), "starved": starved, "rounds": rounds}
 
     async def _use_values(self, api: Api, number: int) -> None:
         own, permanent = f"{api.prefix}{number}", [api.prefix + key for key in PERMANENT_KEYS]
-        rounds = 0
+        rounds = contended_rounds = 0
         while self.is_running or not rounds:
             await _result(api.set(own, rounds))
             value = await _result(api.get(own))
@@ -119,7 +123,8 @@ class Application(logging.Handler):
             values = found.values() if isinstance(found, dict) else found
             self._check(api, "false miss", sum(each is not None for each in values) == len(permanent))
             rounds += 1
-        self._rounds[api.name].append(rounds)
+            contended_rounds += not self._unstarted
+        self._rounds[api.name].append(1 + contended_rounds)
 
     async def _use_lock(self, api: Api, number: int) -> None:
         lock, holders = api.lock(f"{api.prefix}lock"), self._holders[api.name]
@@ -228,7 +233,7 @@ def main(mode: str, library: str, host: str, port: str) -> None:
         monkey.patch_all()
     is_async = mode == "tasks"
     apis = {"pycluster": pycluster_apis, "redis-py": redis_py_apis}[library](host, int(port), is_async)
-    application = Application(apis, asyncio.sleep if is_async else time.sleep)
+    application = Application(apis, CALLERS[mode], asyncio.sleep if is_async else time.sleep)
 
     async def run() -> None:
         await application.fill()

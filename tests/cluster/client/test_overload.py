@@ -13,7 +13,9 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 def observe(mode: str, library: str, cluster: LocalCluster) -> Any:
     command = [sys.executable, "-m", "client_servers.overload", mode, library, *map(str, cluster.address)]
-    done = subprocess.run(command, cwd=CHECKOUT / "tests", capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        command, cwd=CHECKOUT / "tests", capture_output=True, text=True, timeout=200, check=False
+    )
     assert done.returncode == 0, done.stderr[-2_000:]
     return json.loads(done.stdout)
 
@@ -24,4 +26,4 @@ def test_overload_causes_no_wrong_result_outage_or_starvation(
 ) -> None:
     expected, observed = (observe(mode, library, pycluster_cluster) for library in ("redis-py", "pycluster"))
     assert observed["findings"] == expected["findings"] == {}
-    assert observed["starved"] == 0  # redis-py's pool is not fair
+    assert observed["starved"] == {}  # redis-py's pool is not fair
