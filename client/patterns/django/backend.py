@@ -156,12 +156,10 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return names
 
     def close(self, **_: Any) -> None:
-        """Close the connections of closed event loops. Django calls this after each request."""
-        CLIENTS.close_stale_clients()
+        """Do nothing. Django calls this after each request, and the next request reuses the connections."""
 
     async def aclose(self, **_: Any) -> None:
         """Async version of :meth:`close`."""
-        CLIENTS.close_stale_clients()
 
     @property
     def _client(self) -> Cluster[Any]:

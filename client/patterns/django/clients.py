@@ -4,9 +4,10 @@ these clients.
 
 from __future__ import annotations
 
+import _thread
 import asyncio
 import json
-import threading
+import weakref
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -21,8 +22,9 @@ from pycluster.client.patterns.cache.cache import Cache
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
-C = TypeVar("C")
-NearFactory: TypeAlias = Callable[[Any], object] | None
+D = TypeVar("D")
+_LoopReference: TypeAlias = weakref.ref[asyncio.AbstractEventLoop]
+NearFactory: TypeAlias = Callable[[Any], Any] | None
 """Takes a client, and returns the ``near`` argument of its read-through cache."""
 
 
@@ -47,54 +49,41 @@ class ClientConfig:
 
 
 class Clients:
-    """Holds one blocking client for all threads, and one async client per running event loop.
-
-    Under WSGI, each async view runs in its own short-lived event loop. A client whose loop has closed is
-    therefore reused by the next loop, and :meth:`close_stale_clients` closes its connections.
-    """
+    """Holds one blocking and one async client per configuration, for all threads and event loops."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = _thread.RLock()
         self._blocking: dict[str, BlockingDriver] = {}
-        self._async: dict[str, dict[asyncio.AbstractEventLoop, AsyncDriver]] = {}
-        self._caches: dict[tuple[object, ...], Any] = {}
+        self._async: dict[str, AsyncDriver] = {}
+        self._caches: dict[tuple[object, ...], Cache] = {}
+        self._async_caches: dict[tuple[object, ...], dict[_LoopReference, AsyncCache]] = {}
 
     def reset_after_fork(self) -> None:
         """Replace the lock in a forked child. Each client resets itself."""
-        self._lock = threading.Lock()
+        self._lock = _thread.RLock()
 
     def blocking_driver(self, config: ClientConfig) -> BlockingDriver:
-        """Return the driver of the blocking client that all threads share."""
-        if driver := self._blocking.get(config.name):
-            return driver
-        check_fork()
-        with self._lock:
-            if config.name not in self._blocking:
-                self._blocking[config.name] = BlockingDriver(Cluster.from_url(config.urls, **config.settings))
-            return self._blocking[config.name]
+        """Return the driver of the blocking client."""
+        return self._blocking.get(config.name) or self._add(self._blocking, BlockingDriver, Cluster, config)
 
     def async_driver(self, config: ClientConfig) -> AsyncDriver:
-        """Return the driver of the async client for the running event loop."""
-        loop = asyncio.get_running_loop()
-        if (drivers := self._async.get(config.name)) and (driver := drivers.get(loop)):
-            return driver
+        """Return the driver of the async client."""
+        return self._async.get(config.name) or self._add(self._async, AsyncDriver, AsyncCluster, config)
+
+    def _add(
+        self, drivers: dict[str, D], make_driver: Callable[[Any], D], kind: Any, config: ClientConfig
+    ) -> D:
         check_fork()
-        with self._lock:
-            drivers = self._async.setdefault(config.name, {})
-            driver = drivers.get(loop)
-            if driver is None:
-                closed_loop = next((one for one in drivers if one.is_closed()), None)
-                reused = drivers.pop(closed_loop) if closed_loop is not None else None
-                driver = drivers[loop] = reused or AsyncDriver(
-                    AsyncCluster.from_url(config.urls, **config.settings)
-                )
-            return driver
+        with self._lock:  # loading TLS certificates is slow, so only one thread should do it
+            return drivers.get(config.name) or drivers.setdefault(
+                config.name, make_driver(kind.from_url(config.urls, **config.settings))
+            )
 
     def current_client(self, blocking: Cluster[Any]) -> Cluster[Any] | AsyncCluster[Any]:
-        """Return the running loop's counterpart of a blocking client, if any, or else that client."""
-        if (loop := asyncio_loop()) is not None:
+        """Return the async counterpart of a blocking client in an event loop, or else that client."""
+        if asyncio_loop() is not None:
             for name, driver in self._blocking.copy().items():
-                if driver.client is blocking and (found := self._async.get(name, {}).get(loop)):
+                if driver.client is blocking and (found := self._async.get(name)):
                     return found.client
         return blocking
 
@@ -102,29 +91,36 @@ class Clients:
         self, config: ClientConfig, options: Mapping[str, Any], near: NearFactory = None
     ) -> Cache:
         """Return the read-through cache with these options that all threads share."""
-        return self._cache(Cache, self.blocking_driver(config), options, near)
+        name = _cache_name(config, options, near)
+        if (cache := self._caches.get(name)) is None:
+            client = self.blocking_driver(config).client
+            cache = self._caches.setdefault(name, Cache(client, near=near and near(client), **options))
+        return cache
 
     def async_cache(
         self, config: ClientConfig, options: Mapping[str, Any], near: NearFactory = None
     ) -> AsyncCache:
-        """Return the read-through cache with these options for the running event loop."""
-        return self._cache(AsyncCache, self.async_driver(config), options, near)
+        """Return the read-through cache with these options for the running event loop.
 
-    def _cache(self, kind: Callable[..., C], driver: Any, options: Mapping[str, Any], near: NearFactory) -> C:
-        name = (driver, near, *(id(one) if key == "serializer" else one for key, one in options.items()))
-        cache: C = self._caches.get(name) or self._caches.setdefault(
-            name, kind(driver.client, near=near and near(driver.client), **options)
-        )
+        Under WSGI, each async view has its own loop, which takes over the cache of a finished loop.
+        """
+        caches = self._async_caches.setdefault(_cache_name(config, options, near), {})
+        loop = weakref.ref(asyncio.get_running_loop())
+        if (cache := caches.get(loop)) is None:
+            finished = (caches.pop(each, None) for each in caches.copy() if _is_finished(each))
+            if (cache := next(filter(None, finished), None)) is None:
+                client = self.async_driver(config).client
+                cache = AsyncCache(client, near=near and near(client), **options)
+            caches[loop] = cache
         return cache
 
-    def close_stale_clients(self) -> None:
-        """Close the connections of event loops that have been closed."""
-        check_fork()
-        with self._lock:
-            for drivers in self._async.values():
-                for loop, driver in drivers.items():
-                    if loop.is_closed():
-                        driver.client.abandon()
+
+def _cache_name(config: ClientConfig, options: Mapping[str, Any], near: NearFactory) -> tuple[object, ...]:
+    return (config.name, near, *(id(one) if key == "serializer" else one for key, one in options.items()))
+
+
+def _is_finished(reference: _LoopReference) -> bool:
+    return (loop := reference()) is None or loop.is_closed()
 
 
 CLIENTS: Final = Clients()
