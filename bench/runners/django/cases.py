@@ -22,7 +22,7 @@ PAUSE_S, THREAD_COUNT, CONCURRENCY = 0.055, 8, 200
 REQUESTS_PER_CONNECTION, WSGI_REQUESTS = 2, 40
 BASELINE = "baseline"
 RECONNECTING_LAPS = 1
-"""The laps of `RedisCache` in one of the `LOADS`. It connects for each request, so a lap takes seconds."""
+"""The laps of `RedisCache` in a concurrent load. It connects for each request, so a lap takes seconds."""
 
 
 @attrs.frozen
@@ -90,7 +90,7 @@ def measure(case: Case, site: Site, lap_count: int, baseline: Site | None = None
     for turn in range(-1, lap_count):
         order.append(order.pop(0))
         for backend in order:
-            if is_load and backend == REDIS and turn not in range(RECONNECTING_LAPS):
+            if case.name in (TASKS, ASGI) and backend == REDIS and turn not in range(RECONNECTING_LAPS):
                 continue
             name = OURS if backend == BASELINE else backend
             alias = cache_alias(name, has_tls=case.has_tls, is_restricted=case.variant == RESTRICTED)
