@@ -24,14 +24,21 @@ class Call(CallTimer):
         waiter: The object that the calling task waits on. Set by a multiplexed connection.
     """
 
-    repeatable = False
     is_blocking = False
-    waiter: Any = None
+    waiter: Any
 
     def __init__(
-        self, address: Address, payload: bytes, binary: bool, now_ms: int, end_ms: int, limit_ms: int
+        self,
+        address: Address,
+        payload: bytes,
+        binary: bool,
+        repeatable: bool,
+        now_ms: int,
+        end_ms: int,
+        limit_ms: int,
     ) -> None:
-        self.address, self.payload, self.binary = address, payload, binary
+        self.address, self.payload = address, payload
+        self.binary, self.repeatable = binary, repeatable
         self.progress_ms, self.end_ms, self.limit_ms = now_ms, end_ms, limit_ms
 
     @property
@@ -73,7 +80,7 @@ class PipelinedCall(Call):
         self.address, self.payload, self.binary_flags = address, payload, binary_flags
         self.progress_ms, self.end_ms, self.limit_ms = timer.progress_ms, timer.end_ms, timer.limit_ms
         self.spent_ms, self.is_fail_fast = timer.spent_ms, timer.is_fail_fast
-        self.positions = positions or []
+        self.positions, self.repeatable = positions or [], False
         self.replies: list[Any] = []
 
     @property

@@ -18,7 +18,7 @@ from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import resolve_numeric
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, unacknowledged_bytes
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -248,13 +248,17 @@ class AsyncConnection(Channel):
         self.receive()
 
     async def _wait(self, event: int, timer: CallTimer) -> bool:
-        """Wait until the socket is ready, and return False if the timer expires first.
+        """Wait until the socket is ready or an upload progresses. Return False if the timer expires first.
 
         Raises ConnectionLostError if the peer is unreachable.
         """
+        queued_bytes = unacknowledged_bytes(self.raw_socket)
 
         def is_ready() -> bool:
-            if wait_ready({self.fileno(): event}, 0):
+            nonlocal queued_bytes
+            # An upload continues from the kernel's buffer. A hung node's kernel accepts a small one, too.
+            previous_bytes, queued_bytes = queued_bytes, unacknowledged_bytes(self.raw_socket)
+            if 0 < queued_bytes < previous_bytes or wait_ready({self.fileno(): event}, 0):
                 return True
             if monotonic_ms() - timer.progress_ms >= REACHABILITY_CHECK_MS:
                 self.check_reachable()

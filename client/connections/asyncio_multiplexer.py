@@ -41,21 +41,20 @@ class AsyncioMultiplexer(Multiplexer):
         self._loop.remove_writer(self._descriptor)
 
     def request(self, call: Call) -> asyncio.Future[Any]:
-        self.submit(call)
-        future: asyncio.Future[Any] = call.waiter
-        return future
-
-    def submit(self, call: Call) -> None:
-        call.waiter = self._loop.create_future()
+        future = call.waiter = self._loop.create_future()
         self._enqueue(call)
         if self._sending:
-            return
+            return future
         if self._in_flight:
             # Commands are in flight, so more may be queued in this loop iteration. Batch them in one write.
             self._loop.call_soon(self._send_all)
             self._sending = True
         else:
             self._send_all()
+        return future
+
+    def submit(self, call: Call) -> None:
+        self.request(call)
 
     def wait_reply(self, call: Call) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = call.waiter

@@ -20,7 +20,7 @@ from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.protocol.resp import INCOMPLETE
-from pycluster.runtime.clock import monotonic_ms
+from pycluster.runtime.clock import monotonic_ms, monotonic_ns
 
 PAYLOAD_BYTES_MAX: Final = 65_536
 """Larger commands use a pooled connection, to avoid head-of-line blocking of small commands."""
@@ -55,7 +55,9 @@ class Multiplexer(ABC):
         self._queue: list[Call] = []
         self._in_flight: deque[Call] = deque()
         self._unsent = b""
-        self._progress_ms = 0  # when the node last sent data, or made room in a full send buffer
+        self._progress_ms = (
+            0  # when the node last sent data that left a call waiting, or made room in a full send buffer
+        )
         self._checked_ms, self._check_due_ms = 0, NEVER_MS
         self._abandoned: Call | None = None
         self._abandoned_receives = 0
@@ -103,29 +105,29 @@ class Multiplexer(ABC):
     def _fail(self, call: Call, error: ClusterError) -> None:
         """Raise ``error`` in the calling task, if it is still waiting."""
 
-    def is_usable(self) -> bool:
+    def is_usable(self, now_ms: int) -> bool:
         """Return whether a command can be sent now, and mark the connection as used.
 
         Closes an idle connection if the server has closed its end.
         """
-        used_ms, self._used_ms = self._used_ms, monotonic_ms()
+        used_ms, self._used_ms = self._used_ms, now_ms
         if self.closed or self._in_flight:
             return not self.closed
-        if self._used_ms - used_ms > IDLE_CHECK_AFTER_MS and not self._connection.is_usable():
+        if now_ms - used_ms > IDLE_CHECK_AFTER_MS and not self._connection.is_usable():
             self.close()
         return not self.closed
 
     def _enqueue(self, call: Call) -> None:
-        now_ms = call.progress_ms = self._used_ms
+        now_ms = call.progress_ms
         self._queue.append(call)
         due_ms = self._check_due_ms
-        if now_ms + call.limit_ms // 2 < due_ms or call.end_ms < due_ms or now_ms + STEP_MS_MAX < due_ms:
+        if due_ms - now_ms > call.limit_ms // 2 or due_ms > call.end_ms:
             self._schedule_check(now_ms + call.step_ms(now_ms))
 
     def _send(self) -> bool:
         """Send the queued commands. If this returns False, call it again when the socket is writable."""
         try:
-            was_full, now_ms = bool(self._unsent), monotonic_ms()
+            was_full, now_ms = bool(self._unsent), monotonic_ns() // 1_000_000
             if self._queue:
                 calls, self._queue = self._queue, []
                 self._in_flight += calls
@@ -154,11 +156,11 @@ class Multiplexer(ABC):
         try:
             connection, waiting = self._connection, self._in_flight
             connection.receive()
-            self._progress_ms = monotonic_ms()
             while waiting:
                 call = waiting[0]
                 reply = call.read(connection)
                 if reply is INCOMPLETE:
+                    self._progress_ms = monotonic_ms()
                     self._limit_abandoned_reply(call)
                     return
                 self._deliver(call, reply)

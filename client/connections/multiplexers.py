@@ -17,6 +17,7 @@ from pycluster.client.connections.multiplexer import Multiplexer
 from pycluster.client.events import Reconnected
 from pycluster.client.forks import defer_forks
 from pycluster.client.options import ClientOptions
+from pycluster.runtime.clock import monotonic_ms
 
 
 class Multiplexers:
@@ -27,10 +28,10 @@ class Multiplexers:
         self._multiplexers: dict[Address, Multiplexer] = {}
         self._attempts: dict[Address, SharedAttempt] = {}
 
-    def get(self, address: Address) -> Multiplexer | None:
+    def get(self, address: Address, now_ms: int) -> Multiplexer | None:
         """Return a usable connection to a node, or None if one must be opened."""
         multiplexer = self._multiplexers.get(address)
-        if multiplexer is not None and multiplexer.is_usable():
+        if multiplexer is not None and multiplexer.is_usable(now_ms):
             return multiplexer
         connection = self._spares.take(address)
         return None if connection is None else self._add(connection)
@@ -38,7 +39,7 @@ class Multiplexers:
     async def open(self, address: Address, timer: CallTimer) -> Multiplexer:
         """Connect, or wait for another task's attempt. Raises the errors of :meth:`AsyncConnection.open`."""
         attempt = self._attempts.setdefault(address, SharedAttempt(NEW_CONNECTION, address))
-        while (multiplexer := self.get(address)) is None:
+        while (multiplexer := self.get(address, monotonic_ms())) is None:
             if opened := await attempt.run(partial(self._connect, address, timer), timer):
                 return opened
         return multiplexer

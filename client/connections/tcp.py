@@ -35,8 +35,6 @@ REACHABILITY_CHECK_MS: Final = 1_000
 """How long a connection waits for data before each reachability check."""
 UPLOAD_CHECK_MS: Final = 200
 """The interval between checks of whether the kernel's send queue still drains."""
-STALL_MS: Final = 1_000
-"""How long a transfer may pause before a fail-fast caller abandons it."""
 RETRANSMISSIONS_MIN: Final = 4
 """On a LAN, retransmission ``n`` is sent ``(2**n - 1) / 5`` seconds after the data, so this one after 3 s."""
 UNREACHABLE_ERRORS: Final = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETRESET)
@@ -48,11 +46,6 @@ _KEEPALIVE_OPTIONS: Final = (
     getattr(socket, "TCP_KEEPCNT", None),
 )
 _TCP_INFO: Final = getattr(socket, "TCP_INFO", None) if sys.platform == "linux" else None
-
-
-def extend_deadline(deadline_ms: int, now_ms: int, latest_ms: int) -> int:
-    """Return the deadline of a transfer that has just progressed. The extension ends at ``latest_ms``."""
-    return max(deadline_ms, min(now_ms + STALL_MS, latest_ms))
 
 
 def is_tcp(sock: socket.socket) -> bool:

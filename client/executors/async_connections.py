@@ -18,6 +18,7 @@ from pycluster.client.connections.multiplexers import Multiplexers
 from pycluster.client.errors import ClosedError, ClusterError, ConnectionLostError, is_local_timeout
 from pycluster.client.protocol.tokens import is_unknown_to_server
 from pycluster.client.routing.router import Router
+from pycluster.runtime.clock import monotonic_ms
 
 
 class AsyncConnections:
@@ -55,19 +56,23 @@ class AsyncConnections:
         """
         if shared is None or len(call.payload) > PAYLOAD_BYTES_MAX:
             return self._request_pooled(call)
-        multiplexer = shared.get(call.address)
+        multiplexer = shared.get(call.address, call.progress_ms)
         return self._connect_and_request(call, shared) if multiplexer is None else multiplexer.request(call)
 
     def open_multiplexer(self, call: Call, shared: Multiplexers | None) -> Multiplexer | None:
         """Return the connection on which :meth:`request` would send the call at once, if there is one."""
-        return None if shared is None or len(call.payload) > PAYLOAD_BYTES_MAX else shared.get(call.address)
+        return (
+            None
+            if shared is None or len(call.payload) > PAYLOAD_BYTES_MAX
+            else shared.get(call.address, call.progress_ms)
+        )
 
     async def _connect_and_request(self, call: Call, shared: Multiplexers) -> Any:
         if self.closed:
             raise ClosedError("the client is closed")
         multiplexer = await shared.open(call.address, call)
         try:
-            call.record_progress(call.progress_ms)
+            call.record_progress(monotonic_ms())
             return await multiplexer.request(call)
         finally:
             if self.closed:

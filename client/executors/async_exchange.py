@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 
 import anyio
 
@@ -14,15 +14,21 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.executors.async_connections import AsyncConnections
 
 
-async def run_calls(
+def run_calls(
     calls: Sequence[PipelinedCall], connections: AsyncConnections, shared: Multiplexers | None
-) -> None:
+) -> Awaitable[None]:
     """Run each call until it has all its replies or an error. See :meth:`AsyncConnections.request`."""
     if len(calls) == 1:
-        return await _run_call(calls[0], connections, shared)
+        return _run_call(calls[0], connections, shared)
     multiplexers = [found for call in calls if (found := connections.open_multiplexer(call, shared))]
     if len(multiplexers) == len(calls):
-        return await _request_all(calls, connections, multiplexers)
+        return _request_all(calls, connections, multiplexers)
+    return _run_in_tasks(calls, connections, shared)
+
+
+async def _run_in_tasks(
+    calls: Sequence[PipelinedCall], connections: AsyncConnections, shared: Multiplexers | None
+) -> None:
     with unwrap_exception_group():
         async with anyio.create_task_group() as group:
             for call in calls:

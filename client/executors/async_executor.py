@@ -32,7 +32,7 @@ from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_m
 from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import Router
 from pycluster.client.routing.small_chunks import plan_small_chunk
-from pycluster.runtime.clock import monotonic_ms, new_rng
+from pycluster.runtime.clock import monotonic_ms, monotonic_ns, new_rng
 
 SMALL_FAN_OUT_MAX: Final = 64
 """Up to this number, the commands of one call share the connections and system calls of single commands."""
@@ -77,7 +77,7 @@ class AsyncExecutor:
         """
         payload = accelerator.pack_command(request.args)
         options, router, connections = self.options, self.router, self._loops.current()
-        start_ms, block_ms = monotonic_ms(), request.block_ms
+        start_ms, block_ms = monotonic_ns() // 1_000_000, request.block_ms
         end_ms = start_ms + (timeout_ms if retries_max is None else options.timeout_ms + block_ms)
         # A multiplexed connection gives up on a silent node after the client's timeout.
         shared = None if block_ms or timeout_ms > options.timeout_ms else connections.multiplexers
@@ -94,11 +94,10 @@ class AsyncExecutor:
         try:
             address, error, charged_ms = router.address_for_request(request), None, 0
             if address is not None and address not in router.refresh.unresponsive:
-                call = Call(address, payload, request.binary, start_ms, end_ms, limit_ms)
-                call.repeatable = (
-                    request.access is not WRITE or session is not None or options.retry_lost_writes
-                )
-                call.is_blocking, call.is_fail_fast = block_ms > 0, retries_max is not None
+                repeatable = request.access is not WRITE or session is not None or options.retry_lost_writes
+                call = Call(address, payload, request.binary, repeatable, start_ms, end_ms, limit_ms)
+                if block_ms or retries_max is not None:
+                    call.is_blocking, call.is_fail_fast = block_ms > 0, retries_max is not None
                 try:
                     reply = await connections.request(call, shared)
                 except ClusterError as exc:
@@ -149,7 +148,7 @@ class AsyncExecutor:
 
         Raises the same errors as :meth:`ensure_slots_loaded`.
         """
-        options, router, now_ms = self.options, self.router, monotonic_ms()
+        options, router, now_ms = self.options, self.router, monotonic_ns() // 1_000_000
         timer = CallTimer(now_ms, now_ms + options.timeout_ms, timeout_ms)
         timer.is_fail_fast = retries_max is not None
         if not router.slots.loaded:
@@ -202,11 +201,10 @@ class AsyncExecutor:
             connections.multiplexers if len(replies) <= SMALL_FAN_OUT_MAX else connections.batch_multiplexers
         )
         await run_calls(calls, connections, shared if timer.limit_ms <= self.options.timeout_ms else None)
-        failed = [
-            NodeAttempt(call.address, call.positions, call.replies, call.error)
-            for call in calls
-            if not accelerator.store_results(replies, call.positions, call.replies)
-        ]
+        failed = []
+        for call in calls:
+            if not accelerator.store_results(replies, call.positions, call.replies):
+                failed.append(NodeAttempt(call.address, call.positions, call.replies, call.error))
         if failed:
             timer.charge_for(calls)
         return failed

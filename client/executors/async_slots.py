@@ -61,7 +61,7 @@ class AsyncSlotLoader:
         timer.charge(query.charged_ms)
 
     def _new_query(self, end_ms: int, limit_ms: int) -> Call:
-        return Call(self._router.seeds[0], CLUSTER_SLOTS, True, monotonic_ms(), end_ms, limit_ms)
+        return Call(self._router.seeds[0], CLUSTER_SLOTS, True, True, monotonic_ms(), end_ms, limit_ms)
 
     async def _fetch(self, query: Call) -> None:
         """Send ``query`` to one node after another. Their silences together may reach its limit."""

@@ -46,7 +46,6 @@ from pycluster.client.routing.batch_items import (
     Attempt,
     BatchItem,
     ConsistencyQuery,
-    FanOutNodeBatch,
     NodeAttempt,
     NodeBatch,
 )
@@ -84,10 +83,8 @@ class Batch:
     same node stay in order. The executor then calls :meth:`close`.
 
     Attributes:
-        deadline_ms: The time after which no retry starts. :meth:`charge` postpones it.
+        deadline_ms: The time after which no retry starts. An executor postpones it by local delays.
         retries_max: The retry limit per command, or None to use the client's setting.
-        end_ms: The latest possible ``deadline_ms`` of a fail-fast call, when the client's timeout expires.
-        charged_at_ms: The start of a fail-fast call, and later the time of the last :meth:`charge`.
         pending: The commands that have no reply yet. A command of a :class:`FanOut` is added only after its
             first attempt has failed.
         errors: The final errors of failed commands.
@@ -97,8 +94,6 @@ class Batch:
     router: Router
     deadline_ms: int
     retries_max: int | None = None
-    end_ms: int = 0
-    charged_at_ms: int = 0
     pending: list[BatchItem] = attrs.field(factory=list)
     errors: list[Exception] = attrs.field(factory=list)
     fan_out: FanOut | None = attrs.field(default=None, init=False)
@@ -122,14 +117,6 @@ class Batch:
         if attempt.error is not None:
             self.handle_error(item, attempt.error, source=attempt.node, now_ms=now_ms)
         return item
-
-    def charge(self, silent_ms: int, *, now_ms: int) -> None:
-        """Count only ``silent_ms`` of the time since the last charge against a fail-fast limit.
-
-        The rest was spent in this process, or on nodes that responded.
-        """
-        postponed_ms = min(self.deadline_ms + now_ms - self.charged_at_ms - silent_ms, self.end_ms)
-        self.deadline_ms, self.charged_at_ms = max(self.deadline_ms, postponed_ms), now_ms
 
     def close(self) -> None:
         """Return the batch's token sessions."""
@@ -213,9 +200,6 @@ class Batch:
         """
         if not self._has_started:
             self.start()
-        if self.fan_out is not None:
-            fan_out, self.fan_out = self.fan_out, None
-            return self._fan_out_node_batches(fan_out)
         self._hold_followers()
         node_batches: dict[Address, NodeBatch] = {}
         address_for = self.router.address_for_slot
@@ -336,25 +320,24 @@ class Batch:
             if attempt.node is None:
                 self._make_items(fan_out, attempt.positions)
             else:
-                share = FanOutNodeBatch(attempt.node, fan_out=fan_out, positions=attempt.positions)
-                self.handle_replies(share, attempt.replies, attempt.error, now_ms=now_ms)
+                self._handle_failed_attempt(fan_out, attempt.node, attempt, now_ms)
         # Rounds are sequential, so with separate jitter a slow node would delay the retries on other nodes.
         due_ms = min((item.due_ms for item in self.pending if item.due_ms > now_ms), default=now_ms)
         for item in self.pending:
             item.due_ms = min(item.due_ms, due_ms)
 
-    def _fan_out_node_batches(self, fan_out: FanOut) -> list[NodeBatch]:
-        positions_by_node = self.router.group_by_node(fan_out)
-        # Commands for slots that no known node serves are handled in the next round.
-        if uncovered := positions_by_node.pop(None, None):
-            self._make_items(fan_out, uncovered)
-        return [
-            FanOutNodeBatch(
-                address, [], [fan_out.commands.join(positions)], fan_out=fan_out, positions=positions
-            )
-            for address, positions in sorted(positions_by_node.items())
-            if address is not None
-        ]
+    def _handle_failed_attempt(
+        self, fan_out: FanOut, node: Address, attempt: NodeAttempt, now_ms: int
+    ) -> None:
+        """Convert the failed commands to items, along with those whose results a retry could affect."""
+        positions, errors = fan_out.store_replies(attempt.positions, attempt.replies)
+        replies: list[Any] = errors
+        if any(map(is_token_rejection, errors)):
+            positions, replies = attempt.positions, attempt.replies
+        elif any(map(is_retried_rejection, errors)):
+            positions, replies = attempt.in_slots_of(positions, fan_out.commands.slots())
+        node_batch = NodeBatch(node, [*self._make_items(fan_out, positions)])
+        self.handle_replies(node_batch, replies, attempt.error, now_ms=now_ms)
 
     def _make_items(self, fan_out: FanOut, positions: Sequence[int]) -> list[BatchItem]:
         """Convert commands of a :class:`FanOut` to pending items, so that they can be retried."""
@@ -381,17 +364,6 @@ class Batch:
         if isinstance(node_batch, ConsistencyQuery):
             self._handle_mode(node_batch, replies, error, now_ms)
             return
-        if isinstance(node_batch, FanOutNodeBatch):
-            positions, errors = node_batch.fan_out.store_replies(node_batch.positions, replies)
-            if not positions:
-                return
-            if any(map(is_token_rejection, errors)):
-                positions = node_batch.positions
-            elif any(map(is_retried_rejection, errors)):
-                positions, replies = node_batch.in_slots_of(positions, replies)
-            else:
-                replies = errors
-            node_batch = NodeBatch(node_batch.address, [*self._make_items(node_batch.fan_out, positions)])
         rejection: ResponseError | None = None
         follows_rejected_token = False
         overtaking = None

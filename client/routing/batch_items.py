@@ -10,7 +10,6 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import ClusterError
 from pycluster.client.protocol.command_table import WRITE
-from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import UNANSWERED, pack
 from pycluster.client.protocol.tokens import CONSISTENCY_QUERY, TokenSession
@@ -97,6 +96,15 @@ class NodeAttempt:
     replies: list[Any]
     error: ClusterError | None
 
+    def in_slots_of(self, failed: list[int], slots: Sequence[int | None]) -> tuple[list[int], list[Any]]:
+        """Return the positions and replies of the commands that share a slot with those at ``failed``."""
+        affected = {slots[position] for position in failed}
+        answered = zip(self.positions, self.replies, strict=False)
+        return (
+            [position for position in self.positions if slots[position] in affected],
+            [reply for position, reply in answered if slots[position] in affected],
+        )
+
 
 @attrs.define(eq=False)
 class NodeBatch:
@@ -138,34 +146,3 @@ class ConsistencyQuery(NodeBatch):
         """Return the query that postpones ``node_batch`` by one round."""
         postponed = [item for item in node_batch.items if item is not None]
         return cls(node_batch.address, [None], [pack(CONSISTENCY_QUERY)], postponed=postponed)
-
-
-@attrs.define(eq=False)
-class FanOutNodeBatch(NodeBatch):
-    """The commands of a :class:`FanOut` that go to one node.
-
-    ``items`` is empty, and ``payloads`` has a single element with all commands.
-
-    Attributes:
-        fan_out: All commands, for all nodes.
-        positions: The positions of this node's commands in ``fan_out``.
-    """
-
-    fan_out: FanOut = attrs.field(kw_only=True)
-    positions: list[int] = attrs.field(kw_only=True)
-
-    def in_slots_of(self, failed: list[int], replies: Sequence[Any]) -> tuple[list[int], list[Any]]:
-        """Return the positions and replies of the commands that share a slot with those at ``failed``."""
-        slots = self.fan_out.commands.slots()
-        affected = {slots[position] for position in failed}
-        answered = zip(self.positions, replies, strict=False)
-        return (
-            [position for position in self.positions if slots[position] in affected],
-            [reply for position, reply in answered if slots[position] in affected],
-        )
-
-    def binary_reply_flags(self) -> bytes:
-        return self.fan_out.binary_flags(self.positions)
-
-    def is_retry_safe(self) -> bool:
-        return self.fan_out.is_retry_safe(self.positions)

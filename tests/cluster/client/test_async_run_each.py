@@ -50,7 +50,7 @@ def test_run_each_sends_concurrently_and_returns_errors_in_order(backend: str, c
             results = await client.run_each(reads("foo", "odd", "bar"))
             assert [results[0], type(results[1]), results[2]] == [b"foo", WrongTypeError, b"bar"]
             multiplexers = client._executor._loops.current().multiplexers
-            assert all(multiplexers.get(server.address) for server in (one, two))
+            assert all(multiplexers.get(server.address, 0) for server in (one, two))
 
     with ScriptedServer(rendezvous) as one, ScriptedServer(rendezvous) as two:
         one.slots = two.slots = slots_reply(two.address, one.address)

@@ -156,7 +156,9 @@ def test_command_times_out_after_an_interrupted_timeout_check(monkeypatch: pytes
         async with AsyncCluster(*server.address, timeout_s=30) as client:
             connection = await client._executor.open("k", None)
             multiplexer = AsyncioMultiplexer(connection, timeout_ms=20)
-            call = Call(server.address, pack(("INCR", "k")), False, monotonic_ms(), monotonic_ms() + 20, 20)
+            call = Call(
+                server.address, pack(("INCR", "k")), False, False, monotonic_ms(), monotonic_ms() + 20, 20
+            )
             with pytest.raises(DeadlineExceededError):
                 await asyncio.wait_for(multiplexer.request(call), 30)
 

@@ -96,13 +96,13 @@ def test_asyncio_commands_behind_a_full_send_buffer_time_out(is_awaited: bool) -
         return b""
 
     def new_call(payload: bytes, limit_ms: int) -> Call:
-        return Call(server.address, payload, False, monotonic_ms(), monotonic_ms() + 60_000, limit_ms)
+        return Call(server.address, payload, False, True, monotonic_ms(), monotonic_ms() + 60_000, limit_ms)
 
     async def main() -> None:
         async with AsyncCluster(*server.address) as client:
             assert await client.get("a") == b"a"
             server.script = hang
-            multiplexer = client._executor._loops.current().multiplexers.get(server.address)
+            multiplexer = client._executor._loops.current().multiplexers.get(server.address, monotonic_ms())
             assert multiplexer is not None
             # The first payload is larger than the socket's buffers, so the second one stays in the queue.
             for payload in (pack(("GET", "a")) + pack(("GET", bytes(64 << 20))), pack(("GET", "a"))):

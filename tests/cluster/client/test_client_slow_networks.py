@@ -26,7 +26,7 @@ from pycluster.client.patterns.steps.outages import is_available, record_failure
 from pycluster.client.patterns.steps.steps import read_request
 from pycluster.client.routing import circuit_breaker
 
-pytestmark = pytest.mark.extended("test_silent_host_gets_half_of_the_time_and_a_slow_host_gets_more")
+pytestmark = pytest.mark.extended("test_budgets_grow_with_the_measured_latency")
 
 SEED = ("cache.test", 1)
 DEFAULTS: Any = {"timeout_s": 5, "connect_timeout_s": 1}

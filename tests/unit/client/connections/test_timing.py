@@ -1,4 +1,4 @@
-"""The time limits of connection attempts, DNS lookups and probes, with a fake clock."""
+"""The time limits of DNS lookups and probes, with a fake clock."""
 
 import random
 import socket
@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pycluster.client import Address, ClientOptions, connect_timing
-from pycluster.client.connect_timing import ConnectLatency, ConnectTimer
+from pycluster.client import Address, ClientOptions
+from pycluster.client.connect_timing import ConnectLatency
 from pycluster.client.connections import dialing
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, Probe
 from pycluster.client.routing.router import Router
@@ -19,24 +19,13 @@ SEED, NODE = Address("cache.test", 1), Address("node.test", 1)
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Any:
     fake: Any = SimpleNamespace(now_ms=0, monotonic_ms=lambda: fake.now_ms)
-    for module in (connect_timing, dialing):
-        monkeypatch.setattr(module, "clock", fake)
+    monkeypatch.setattr(dialing, "clock", fake)
     return fake
 
 
 @pytest.fixture
 def router() -> Router:
     return Router((SEED,), ClientOptions(), random.Random(1))
-
-
-def test_silent_host_gets_half_of_the_time_and_a_slow_host_gets_more(clock: Any) -> None:
-    timer = ConnectTimer(ConnectLatency(), 1_000, 1_000)
-    assert timer.deadline_ms == 500
-    for clock.now_ms, deadline_ms in ((300, 800), (600, 900)):
-        timer.record_response()
-        assert (timer.deadline_ms, timer.latency.setup_ms) == (deadline_ms, 2 * clock.now_ms)
-    timer.record_response(is_last=True)
-    assert timer.latency.setup_ms == 600
 
 
 @pytest.mark.parametrize(("delay_ms", "is_cached"), [(1, False), (5_000, True)])

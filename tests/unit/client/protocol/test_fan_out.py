@@ -21,7 +21,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request, SplitRequest
 from pycluster.client.protocol.resp import pack
 from pycluster.client.routing.batch import Batch
-from pycluster.client.routing.batch_items import NodeBatch
+from pycluster.client.routing.batch_items import NodeAttempt, NodeBatch
 
 pytestmark = both_implementations
 
@@ -41,19 +41,30 @@ def node_batch_for(batch: Batch, address: Any, now_ms: int = 0) -> NodeBatch:
     return node_batch
 
 
+def first_payloads(batch: Batch) -> dict[Any, bytes]:
+    assert batch.fan_out is not None
+    groups = batch.router.group_by_node(batch.fan_out)
+    return {address: batch.fan_out.commands.join(positions) for address, positions in groups.items()}
+
+
+def fail_first_attempt(batch: Batch, node: Any, received: list[Any], error: Any = None) -> None:
+    assert batch.fan_out is not None
+    positions = batch.router.group_by_node(batch.fan_out)[node]
+    batch.handle_first_attempt(None, [NodeAttempt(node, positions, received, error)], now_ms=0)
+
+
 def test_each_node_gets_its_own_packed_commands() -> None:
     batch, _ = split_batch("MGET", (key_of(C),), (key_of(A),), (key_of(A),), (key_of(B),), ("{t}ü\udcff",))
-    sent = {node_batch.address: node_batch.payloads for node_batch in batch.node_batches(0)}
-    assert list(sent) == [A, B, C]
-    assert sent[A] == [pack(("MGET", key_of(A), key_of(A)))]
-    assert sent[B] == [pack(("MGET", key_of(B)))]
-    assert sent[C] == [pack(("MGET", key_of(C))) + pack(("MGET", "{t}ü\udcff"))]
+    assert first_payloads(batch) == {
+        A: pack(("MGET", key_of(A), key_of(A))),
+        B: pack(("MGET", key_of(B))),
+        C: pack(("MGET", key_of(C))) + pack(("MGET", "{t}ü\udcff")),
+    }
 
 
 def test_mset_values_are_routed_with_their_keys() -> None:
     batch, _ = split_batch("MSET", (key_of(A), 1), (key_of(B), 2.5), access=Access.IDEMPOTENT)
-    sent = {node_batch.address: node_batch.payloads for node_batch in batch.node_batches(0)}
-    assert sent == {A: [pack(("MSET", key_of(A), 1))], B: [pack(("MSET", key_of(B), 2.5))]}
+    assert first_payloads(batch) == {A: pack(("MSET", key_of(A), 1)), B: pack(("MSET", key_of(B), 2.5))}
 
 
 def test_unencodable_key_is_reported_with_its_position() -> None:
@@ -64,9 +75,8 @@ def test_unencodable_key_is_reported_with_its_position() -> None:
 
 def test_only_the_moved_command_is_resent() -> None:
     batch, get_replies = split_batch("MGET", (key_of(A, 0),), (key_of(A, 1),), (key_of(A, 2),))
-    node_batch = batch.node_batches(0)[0]
     moved = error_from_reply(f"MOVED {batch.router.slot_of(get(key_of(A, 1)))} {C}")
-    batch.handle_replies(node_batch, [[b"0"], moved, [b"2"]], None, now_ms=0)
+    fail_first_attempt(batch, A, [[b"0"], moved, [b"2"]])
     assert batch.has_pending()
     retry = node_batch_for(batch, C)
     assert retry.payloads == [pack(("MGET", key_of(A, 1)))]
@@ -90,7 +100,7 @@ def test_lost_connection_retries_reads_and_fails_writes() -> None:
     assert pending is not None
     get_replies = batch.add_fan_out(pending.fan_out)
     lost, refused = ConnectionLostError(A, "reset"), WrongTypeError("WRONGTYPE")
-    batch.handle_replies(batch.node_batches(0)[0], [b"0", refused], lost, now_ms=0)
+    fail_first_attempt(batch, A, [b"0", refused], lost)
     retry = node_batch_for(batch, REPLICA, now_ms=1_000)  # the replica may have been promoted
     assert retry.payloads == [pack(("GET", keys[3]))]
     batch.handle_replies(retry, [b"3"], None, now_ms=1_000)
@@ -101,6 +111,7 @@ def test_lost_connection_retries_reads_and_fails_writes() -> None:
 def test_uncovered_slot_is_retried_and_then_fails() -> None:
     batch, get_replies = split_batch("MGET", (key_of(A),), (key_of(B),))
     batch.router.slots.replace([])
+    fail_first_attempt(batch, None, [])
     while batch.has_pending():
         assert batch.node_batches(batch.ms_until_next_due(0)) == []
     assert [type(reply) for reply in get_replies()] == [SlotNotCoveredError] * 2
