@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator
+import types
+import weakref
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
 import anyio
 
@@ -25,8 +27,32 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
+F = TypeVar("F", bound=Callable[..., Any])
+
 RENEWALS_PER_TTL: Final = 3
 ACQUIRE_TIMEOUT_DEFAULT_S: Final = 10.0
+
+
+class _ExitDescriptor:
+    """Binds ``Lock.__exit__``, and passes a weak reference to the bound method on to ``__enter__``.
+
+    A signal handler can raise before the first line of ``__exit__``, so no code there is certain to run. But
+    a ``with`` statement binds the method before it enters its block, and drops it however the block exits.
+    """
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._function = function
+
+    def __get__(self, lock: Lock | None, owner: type | None = None) -> Callable[..., Any]:
+        if lock is None:
+            return self._function
+        method = types.MethodType(self._function, lock)
+        lock._thread.exit_method = weakref.ref(method)
+        return method
+
+
+def _track_block(function: F) -> F:
+    return cast(F, _ExitDescriptor(function))
 
 
 class Lock:
@@ -78,29 +104,26 @@ class Lock:
         self._driver.run(self._steps.release(held))
 
     def __enter__(self) -> Held:
-        outer = self._thread.blocks = getattr(self._thread, "blocks", ())
+        outer, exit_method = getattr(self._thread, "blocks", ()), getattr(self._thread, "exit_method", None)
+        is_with_statement = exit_method is not None and exit_method() is not None
         held = self._acquire_for_block()
         try:
             self._thread.blocks = (*outer, (held, fork_generation()))
             if self._auto_renew:
-                start_renewal(self._driver.client, self._steps, held)
+                start_renewal(
+                    self._driver.client, self._steps, held, exit_method if is_with_statement else None
+                )
             return held
         except BaseException:
             self._thread.blocks = outer
             self._release_quietly(held)
             raise
 
+    @_track_block
     def __exit__(self, *exc_info: Any) -> None:
-        blocks: tuple[tuple[Held, int], ...] = ()
-        try:
-            blocks = getattr(self._thread, "blocks", ())
-            self._end_block(blocks)
-        except BaseException:  # a signal handler has raised, perhaps before the renewal was stopped
-            self._end_block(blocks or getattr(self._thread, "blocks", ()))
-            raise
-        if not blocks:
+        if not (blocks := getattr(self._thread, "blocks", ())):
             raise LockError(self._steps.name, "must be released by the thread that has entered its block")
-        held, generation = blocks[-1]
+        (held, generation), self._thread.blocks = blocks[-1], blocks[:-1]
         if generation != fork_generation():
             return  # a forked child leaves the lock to its parent
         if exc_info and exc_info[0] is not None:
@@ -111,11 +134,6 @@ class Lock:
     def _acquire_for_block(self) -> Held:
         return self.acquire()
 
-    def _end_block(self, blocks: tuple[tuple[Held, int], ...]) -> None:
-        if blocks:
-            stop_renewal(blocks[-1][0])
-            self._thread.blocks = blocks[:-1]
-
     def _release_quietly(self, held: Held) -> None:
         """Release the lock without masking the exception that is being handled."""
         try:
@@ -124,10 +142,18 @@ class Lock:
             log.warning("%s", exc)
 
 
-def start_renewal(cluster: Cluster[Any], steps: LockSteps, held: Held) -> None:
-    """Renew a lock in the background until it is released or lost, or until ``held`` is garbage."""
+def start_renewal(
+    cluster: Cluster[Any], steps: LockSteps, held: Held, is_needed: Callable[[], object] | None = None
+) -> None:
+    """Renew a lock in the background until it is released or lost.
+
+    The renewal also ends when ``held`` is garbage, or when ``is_needed`` returns a false value.
+    """
 
     def renew(held: Held) -> None:
+        if is_needed is not None and not is_needed():
+            stop_renewal(held)
+            return
         if held.until_ms - clock.monotonic_ms() > steps.ttl_ms:
             return  # the holder has extended the lock
         try:

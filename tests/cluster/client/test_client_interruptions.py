@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import inspect
 import itertools
 import signal
 import sys
@@ -25,8 +26,10 @@ from pycluster.client.connections import async_shared_attempt
 from pycluster.client.connections.async_calls import Call
 from pycluster.client.connections.asyncio_multiplexer import AsyncioMultiplexer
 from pycluster.client.errors import DeadlineExceededError
+from pycluster.client.patterns import Lock
 from pycluster.client.protocol.resp import pack
 from pycluster.runtime.clock import monotonic_ms
+from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 CLIENT_DIRECTORY = client_package.__path__[0]
 
@@ -250,3 +253,21 @@ def test_waiting_thread_gets_the_pool_slot_of_an_interrupted_command() -> None:
             assert replies == [b"mine"]
     finally:
         signal.signal(signal.SIGALRM, previous)
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+def test_interrupt_at_any_instruction_of_a_lock_leaves_no_renewal(pycluster_cluster: LocalCluster) -> None:
+    def hold() -> None:
+        with locks[-1]:
+            pass
+
+    locks: list[Lock] = []
+    path = inspect.getfile(Lock)
+    with Cluster(*pycluster_cluster.address) as client:
+        for step in itertools.count(1):
+            locks.append(Lock(client, f"interrupted:{step}", ttl=1.5))
+            if not interrupt(hold, step, path):
+                break
+        assert step > 100
+        names = [lock._steps.name for lock in locks]
+        wait_until(lambda: not client.exists(*names), "the locks to expire")

@@ -1,12 +1,23 @@
 """Locks, rate limiters and cached values with the same name do not interfere with each other."""
 
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 from client_servers.valkey import send_command
+from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.client.patterns import Cache, Lock, SlidingWindow, TokenBucket, WriteBehind, WriteThrough
+from pycluster.client.patterns import (
+    Cache,
+    Lock,
+    NearCache,
+    SlidingWindow,
+    SpreadKeys,
+    TokenBucket,
+    WriteBehind,
+    WriteThrough,
+)
 
 
 def test_lock_and_cached_value_can_share_a_name(scripted: tuple[str, int]) -> None:
@@ -94,3 +105,26 @@ def test_sliding_window_and_token_bucket_can_share_a_name(scripted: tuple[str, i
             True,
         ]
         assert not bucket.allow("ada")
+
+
+@pytest.mark.parametrize(("key", "alias"), [(b"k\xc3\xa9", "k\xe9"), (b"\xff", "\udcff"), (7007, "7007")])
+def test_near_cache_treats_all_spellings_of_a_key_as_one(
+    address: tuple[str, int], key: Any, alias: str
+) -> None:
+    with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=600) as near:
+        cluster.set(key, "old")
+        assert (near.get(key), near.get(alias), len(near)) == (b"old", b"old", 1)
+        cluster.set(alias, "new")
+        wait_until(lambda: near.get(key) == b"new", "the invalidation")
+        near.drop([key])
+        assert not len(near)
+
+
+def test_limiters_and_spread_keys_treat_bytes_and_text_as_one_key(scripted: tuple[str, int]) -> None:
+    key: Any = b"ada"
+    with Cluster(*scripted) as cluster:
+        limit, spread = SlidingWindow(cluster, "spelling", limit=1, period=600), SpreadKeys(cluster)
+        assert (limit.allow("ada").allowed, limit.allow(key).allowed) == (True, False)
+        spread.set("ada", "old", 600)
+        spread.delete(key)
+        assert spread.get("ada") is None

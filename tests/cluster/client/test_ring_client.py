@@ -8,7 +8,14 @@ import pytest
 from client_servers.valkey import StandaloneValkey, send_command
 
 from pycluster.client import Address
-from pycluster.client.errors import ClusterError, ConnectionFailedError, NoNodeReachableError, UsageError
+from pycluster.client.errors import (
+    FREE_CONNECTION,
+    ClusterError,
+    ConnectionFailedError,
+    DeadlineExceededError,
+    NoNodeReachableError,
+    UsageError,
+)
 from pycluster.client.patterns import RingClient
 
 KEYS = [f"key:{number}" for number in range(60)]
@@ -46,6 +53,20 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
             first.server.stop()
             with pytest.raises(NoNodeReachableError):
                 ring.get("key:1")
+
+
+def test_local_timeout_is_neither_a_miss_nor_a_failed_server() -> None:
+    with (
+        StandaloneValkey() as first,
+        StandaloneValkey() as second,
+        RingClient([first.address, second.address], strict=False) as ring,
+    ):
+        ring.set("k", "v")
+        node = ring.ring.node("k")
+        timeout = DeadlineExceededError(FREE_CONNECTION, node, maybe_executed=False)
+        with patch.object(ring._clients[node], "execute", side_effect=timeout), pytest.raises(TimeoutError):
+            ring.get("k")
+        assert ring.get("k") == b"v"
 
 
 def test_no_client_reads_a_stale_value_after_a_server_returns() -> None:
