@@ -16,9 +16,9 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from pycluster.client.connections.gevent_support import ThreadEvent
+from pycluster.client.connections.gevent_support import ThreadEvent, has_green_threads
 from pycluster.client.errors import ClusterError
-from pycluster.client.forks import after_fork, check_fork, fork_generation
+from pycluster.client.forks import after_fork, check_fork
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -54,8 +54,8 @@ class Renewer:
     def _reset(self) -> None:
         """Reset the state. Also called in a forked child, which leaves all renewals to its parent."""
         self._jobs: dict[weakref.ref[Any], _Job] = {}
-        self._lock = threading.Lock()  # held by the scheduler, and never waited for
-        self._wakeup = ThreadEvent()
+        self._lock = threading.Lock()  # held by the scheduler, which exits if the lock is replaced
+        self._wakeup, self._is_green = ThreadEvent(), has_green_threads()
 
     def start(
         self, owner: T, renew: Callable[[T], object], interval_ms: int, first_ms: int | None = None
@@ -68,8 +68,11 @@ class Renewer:
         check_fork()
         reference, delay_ms = weakref.ref(owner), first_ms or interval_ms
         self._jobs[reference] = _Job(reference, renew, interval_ms, clock.monotonic_ms() + delay_ms)
+        if self._is_green != has_green_threads():
+            # A native thread that waits in gevent's event loop can crash the interpreter at exit.
+            self._lock, self._is_green = threading.Lock(), has_green_threads()
         if not self._lock.locked():
-            _thread.start_new_thread(self._run, (self._lock, fork_generation()))
+            _thread.start_new_thread(self._run, (self._lock, self._is_green))
         elif delay_ms < TICK_MS:
             self._wakeup.set()
 
@@ -77,25 +80,27 @@ class Renewer:
         """Start no further renewal for ``owner``. Return whether it was being renewed."""
         return self._jobs.pop(weakref.ref(owner), None) is not None
 
-    def _run(self, lock: threading.Lock, generation: int) -> None:
+    def _run(self, lock: threading.Lock, is_green: bool) -> None:
         while lock.acquire(blocking=False):
             try:
-                self._schedule(generation)
+                self._schedule(lock, is_green)
             finally:
                 lock.release()
             # A caller either finds the lock free and starts a thread, or has added its job before this check.
-            if not self._jobs or generation != fork_generation():
+            if not self._jobs or lock is not self._lock:
                 return
 
-    def _schedule(self, generation: int) -> None:
+    def _schedule(self, lock: threading.Lock, is_green: bool) -> None:
         idle_ms = 0
-        while idle_ms < IDLE_TIMEOUT_MS and generation == fork_generation():  # a greenlet survives a fork
+        while idle_ms < IDLE_TIMEOUT_MS and lock is self._lock:
             self._wakeup.clear()
-            next_ms = self._start_due_jobs()
+            # After a late patch, this thread would start greenlets, which would not survive its exit.
+            next_ms = self._start_due_jobs(inline=is_green != has_green_threads())
             self._wakeup.wait((next_ms - clock.monotonic_ms()) / 1_000)
             idle_ms = 0 if self._jobs else idle_ms + TICK_MS
+            check_fork()  # a greenlet survives a fork
 
-    def _start_due_jobs(self) -> int:
+    def _start_due_jobs(self, *, inline: bool) -> int:
         """Return the time at which to call this method again."""
         now_ms = clock.monotonic_ms()
         next_ms = now_ms + TICK_MS
@@ -106,9 +111,7 @@ class Renewer:
                 next_ms = min(next_ms, job.due_ms)
             elif job.due_ms is not None:
                 job.due_ms = None
-                try:
-                    _thread.start_new_thread(self._renew, (job,))
-                except RuntimeError:  # the process cannot start more threads
+                if inline or not _try_start_thread(self._renew, job):
                     self._renew(job)
         return next_ms
 
@@ -125,6 +128,14 @@ class Renewer:
             job.due_ms = started_ms + max(1, delay_ms)
             if job.due_ms < clock.monotonic_ms() + TICK_MS:
                 self._wakeup.set()
+
+
+def _try_start_thread(function: Callable[[_Job], None], job: _Job) -> bool:
+    try:
+        _thread.start_new_thread(function, (job,))
+    except RuntimeError:  # the process has reached its limit of threads
+        return False
+    return True
 
 
 RENEWER: Final = Renewer()

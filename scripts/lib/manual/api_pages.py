@@ -88,7 +88,8 @@ def _pages() -> dict[str, Page]:
             "See the [caching guide](../../guides/patterns.md) for examples.",
             {
                 PATTERNS: "Cache AsyncCache Cached AsyncCached NearCache AsyncNearCache PenetrationGuard "
-                "AsyncPenetrationGuard SemanticCache AsyncSemanticCache SemanticHit Serializer",
+                "AsyncPenetrationGuard SemanticCache AsyncSemanticCache SemanticHit Serializer "
+                "dropped_invalidations",
                 f"{PATTERNS}.values.serializers": "JSON MSGPACK PICKLE",
                 f"{PATTERNS}.cache.policy": "PolicySettings",
             },
