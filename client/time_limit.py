@@ -6,16 +6,11 @@ makes progress. All other time, such as a wait for a connection or for the GIL, 
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.runtime import clock
-
-LimitFields: TypeAlias = tuple[int, int, int, bool, int]
-"""The arguments of a :class:`TimeLimit`. Most commands never wait, and a tuple is cheaper to build."""
 
 
 @attrs.define(eq=False)

@@ -124,9 +124,9 @@ class ConnectionPool:
 
     def release(self, borrowed: Borrowed) -> None:
         """Return a connection to the pool. All of its replies must have been read."""
-        self._entries.release(borrowed)
-        if self.closed:  # if the pool was closed concurrently, nothing else would close this connection
-            self._entries.close_idle_connections()
+        self.return_entry(borrowed.pop())
+        if self.waiters or self.closed:
+            self.notify_returned()
 
     def discard(self, borrowed: Borrowed) -> None:
         """Close the borrowed connection, if any, so that it is not reused."""

@@ -29,7 +29,6 @@ from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt
-from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import Router
 from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
@@ -51,7 +50,6 @@ class Executor:
         self._transport = Transport(self.router)
         self._first_attempt = accelerator.accelerate_transport(self._transport)
         self._slot_loader = SlotLoader(self._transport)
-        self._timeout_ms = options.timeout_ms
         track_forks(self)
 
     def reset_after_fork(self) -> None:
@@ -81,28 +79,25 @@ class Executor:
         """
         if not IS_CURRENT[0]:
             check_fork()
-        now_ms, block_ms = clock.monotonic_ns() // 1_000_000, request.block_ms
-        end_ms = now_ms + (timeout_ms if retries_max is None else self._timeout_ms + block_ms)
-        fields = attempt_fields = now_ms, timeout_ms, end_ms, retries_max is not None, block_ms
+        now_ms, budget = clock.monotonic_ns() // 1_000_000, (timeout_ms, retries_max)
         tokens, session, payload = self.options.tokens, None, None
         if not self.router.slots.loaded:
-            payload = accelerator.pack_command(request.args)  # report an invalid argument before connecting
-            self._slot_loader.load(TimeLimit(*fields))
+            accelerator.pack_command(request.args)  # report an invalid argument before connecting
+            self._slot_loader.load(self._transport.limit_of(now_ms, budget, request.block_ms))
         if request.needs_token(tokens.covers_overwrites):
-            if block_ms > tokens.block_ms_max and tokens.is_usable():
+            if request.block_ms > tokens.block_ms_max and tokens.is_usable():
                 return self._call_in_rounds(request, timeout_ms, retries_max)
-            payload = accelerator.pack_command(request.args)
+            encoded = accelerator.pack_command(request.args)
             if (session := tokens.acquire()) is not None:
-                payload = session.wrap(payload, session.acknowledged)
-                silence_ms = attempt_deadline_ms(0, timeout_ms, block_ms=block_ms, payload_bytes=len(payload))
-                attempt_fields = now_ms, silence_ms, end_ms, retries_max is not None, block_ms
+                payload = session.wrap(encoded, session.acknowledged)
         try:
-            transport = self._transport if block_ms else self._first_attempt
-            reply = transport.send(request, payload, now_ms, attempt_fields)
+            reply = self._first_attempt.send(request, payload, now_ms, budget)
             if type(reply) is not Attempt:
                 return reply
             reply.session = session
-            reply = self._retry(reply, TimeLimit(*fields), retries_max)
+            reply = self._retry(
+                reply, self._transport.limit_of(now_ms, budget, request.block_ms), retries_max
+            )
             if isinstance(reply, Exception):
                 raise reply
             return reply
@@ -120,20 +115,19 @@ class Executor:
         """
         if not IS_CURRENT[0]:
             check_fork()
-        now_ms = clock.monotonic_ns() // 1_000_000
-        end_ms = now_ms + (timeout_ms if retries_max is None else self._timeout_ms)
-        fields = now_ms, timeout_ms, end_ms, retries_max is not None, 0
+        now_ms, budget = clock.monotonic_ns() // 1_000_000, (timeout_ms, retries_max)
         if not self.router.slots.loaded:
-            self._slot_loader.load(TimeLimit(*fields))
-        outcome = self._first_attempt.send_chunk(requests, now_ms, fields)
+            self._slot_loader.load(self._transport.limit_of(now_ms, budget))
+        outcome = self._first_attempt.send_chunk(requests, now_ms, budget)
         if isinstance(outcome, list):
             return outcome
         fan_out, session, failed = outcome
         try:
             if failed:
                 batch = Batch(self.router, now_ms + timeout_ms, retries_max)
+                limit = self._transport.limit_of(now_ms, budget)
                 collect_replies, now_ms = batch.add_fan_out(fan_out), clock.monotonic_ms()
-                limit = _charge(batch, TimeLimit(*fields), _silence_of(one.error for one in failed))
+                limit = _charge(batch, limit, _silence_of(one.error for one in failed))
                 batch.handle_first_attempt(session, failed, now_ms=now_ms)
                 self.run_batch(batch, limit)
                 collect_replies()
@@ -212,8 +206,8 @@ class Executor:
 
     def _send_fan_out(self, batch: Batch, fan_out: FanOut, limit: TimeLimit) -> TimeLimit:
         """Make the first attempt of a batch's simple commands, and return the remaining limit."""
-        session, fields = batch.start(), (limit.start_ms, limit.silence_ms, limit.end_ms, False, 0)
-        if failed := self._first_attempt.send_all(fan_out, clock.monotonic_ms(), fields):
+        session, now_ms = batch.start(), clock.monotonic_ms()
+        if failed := self._first_attempt.send_all(fan_out, now_ms, (max(1, limit.end_ms - now_ms), None)):
             limit = _charge(batch, limit, _silence_of(one.error for one in failed))
         batch.handle_first_attempt(session, failed, now_ms=clock.monotonic_ms())
         return limit
@@ -272,7 +266,7 @@ class Executor:
     def reload_slots(self) -> None:
         """Fetch the slot table now. Raises the same errors as :meth:`ensure_slots_loaded`, or ClosedError."""
         check_fork()
-        self._slot_loader.fetch(TimeLimit.within(self._timeout_ms), [])
+        self._slot_loader.fetch(TimeLimit.within(self.options.timeout_ms), [])
 
     def refresh_slots_within(self, timeout_ms: int) -> None:
         """Like :meth:`refresh_slots_if_due`, with a timeout instead of a deadline."""

@@ -20,10 +20,13 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.client.routing.batch_items import Attempt, NodeAttempt
 from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
+from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import Router
 from pycluster.client.routing.small_chunks import plan_small_chunk
-from pycluster.client.time_limit import LimitFields, TimeLimit
+from pycluster.client.time_limit import TimeLimit
 
+Budget: TypeAlias = tuple[int, int | None]
+"""The ``timeout_ms`` and ``retries_max`` of ``Executor.call``, which cost less than a ``TimeLimit``."""
 ChunkOutcome: TypeAlias = list[Any] | tuple[FanOut, TokenSession | None, list[NodeAttempt]]
 """The results, or else the commands, their token session, which the caller releases, and any failures."""
 Started: TypeAlias = Sequence[tuple[list[int], Progress]]
@@ -40,19 +43,29 @@ class Transport:
     """
 
     def __init__(self, router: Router) -> None:
-        self.router = router
+        self.router, self._timeout_ms = router, router.options.timeout_ms
         self.reads_from_replicas = router.reads_from_replicas
         self.pools: dict[Address, ConnectionPool] = {}
         self.blocking_pools: dict[Address, ConnectionPool] = {}
         self.closed = False
 
-    def send(self, request: Request[Any], payload: bytes | None, now_ms: int, fields: LimitFields) -> Any:
-        """Return a command's result, or its failed :class:`Attempt`. ``payload`` overrides its encoding."""
+    def limit_of(
+        self, now_ms: int, budget: Budget, block_ms: int = 0, with_token: bytes | None = None
+    ) -> TimeLimit:
+        """Return the limit of a call, or of the first attempt of a command that is encoded ``with_token``."""
+        silence_ms, retries_max = budget
+        end_ms = now_ms + (silence_ms if retries_max is None else self._timeout_ms + block_ms)
+        if with_token is not None:
+            silence_ms = attempt_deadline_ms(0, silence_ms, block_ms=block_ms, payload_bytes=len(with_token))
+        return TimeLimit(now_ms, silence_ms, end_ms, retries_max is not None, block_ms)
+
+    def send(self, request: Request[Any], payload: bytes | None, now_ms: int, budget: Budget) -> Any:
+        """Return a command's result, or its failed :class:`Attempt`. ``payload`` has its token, if any."""
+        limit = self.limit_of(now_ms, budget, request.block_ms, payload)
         payload = payload or accelerator.pack_command(request.args)
         address = self.router.address_for_request(request)
         if address is None or address in self.router.refresh.unresponsive:
             return Attempt(request, None, None, address)
-        limit = TimeLimit(*fields)
         pool = (not limit.block_ms and self.pools.get(address)) or self.pool_of(address, limit.block_ms > 0)
         borrowed: Borrowed = []
         try:
@@ -67,15 +80,17 @@ class Transport:
                 pool.discard(borrowed)
         return Attempt(request, None, reply, address) if isinstance(reply, ResponseError) else reply
 
-    def resume(self, request: Request[Any], progress: Progress, now_ms: int, fields: LimitFields) -> Any:
+    def resume(
+        self, request: Request[Any], payload: bytes | None, progress: Progress, now_ms: int, budget: Budget
+    ) -> Any:
         """Complete a :meth:`send` that the accelerator has started."""
         trip = RoundTrip.resumed(progress, b"\1" if request.binary else b"\0", [])
-        run_round_trips([trip], self.pool_of, now_ms, TimeLimit(*fields))
+        run_round_trips([trip], self.pool_of, now_ms, self.limit_of(now_ms, budget, 0, payload))
         reply = trip.replies[0] if trip.replies else trip.error
         return Attempt(request, None, reply, trip.address) if isinstance(reply, ClusterError) else reply
 
     def send_all(
-        self, fan_out: FanOut, now_ms: int, fields: LimitFields, started: Started | None = None
+        self, fan_out: FanOut, now_ms: int, budget: Budget, started: Started | None = None
     ) -> list[NodeAttempt]:
         """Store the replies in ``fan_out``, and return the attempts in which any command failed.
 
@@ -91,19 +106,20 @@ class Transport:
             else:
                 payload = fan_out.commands.join(positions)
                 trips.append(RoundTrip(address, payload, fan_out.binary_flags(positions), positions))
-        limit = TimeLimit(*fields)
-        limit = limit.for_step(fan_out_deadline_ms(fan_out, 0, limit.silence_ms))
+        limit = self.limit_of(now_ms, budget)
+        if fan_out.with_token:
+            limit = limit.for_step(fan_out_deadline_ms(fan_out, 0, limit.silence_ms))
         return self._complete(fan_out.replies, trips, now_ms, limit) + unsent
 
-    def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, fields: LimitFields) -> ChunkOutcome:
+    def send_chunk(self, requests: Sequence[Request[Any]], now_ms: int, budget: Budget) -> ChunkOutcome:
         """Send as many requests as fit into a chunk, with the tokens that they need."""
         if shares := plan_small_chunk(self.router, requests):
             trips = [RoundTrip(address, *share) for address, share in shares.items()]
             replies: list[Any] = [None] * len(requests)
-            failed = self._complete(replies, trips, now_ms, TimeLimit(*fields))
+            failed = self._complete(replies, trips, now_ms, self.limit_of(now_ms, budget))
             return (self._fan_out_of(requests, replies), None, failed) if failed else replies
         fan_out = self._fan_out_of(requests)
-        return fan_out, add_tokens(fan_out, self.router.options), self.send_all(fan_out, now_ms, fields)
+        return fan_out, add_tokens(fan_out, self.router.options), self.send_all(fan_out, now_ms, budget)
 
     def resume_chunk(
         self,
@@ -112,13 +128,13 @@ class Transport:
         replies: list[Any],
         started: Started,
         now_ms: int,
-        fields: LimitFields,
+        budget: Budget,
     ) -> ChunkOutcome:
         """Complete a :meth:`send_chunk` that the accelerator has started."""
         fan_out = self._fan_out_of(requests, replies)
         if session is not None:
             fan_out.with_token = frozenset(fan_out.token_eligible or ())
-        return fan_out, session, self.send_all(fan_out, now_ms, fields, started)
+        return fan_out, session, self.send_all(fan_out, now_ms, budget, started)
 
     def _fan_out_of(self, requests: Sequence[Request[Any]], replies: list[Any] | None = None) -> FanOut:
         fan_out = FanOut.from_chunk(requests, self.router.options.decode_responses, self.reads_from_replicas)

@@ -178,11 +178,14 @@ impl RequestFields {
         request_type.call1(PyTuple::new(request_type.py(), self.fields())?)
     }
 
-    /// Returns `args`, `key` and `binary`.
+    /// Returns `args`, `key` and `binary`. A blocking command is unsupported, because it uses another pool.
     pub(crate) fn wire_fields<'py>(
         &self,
         py: Python<'py>,
     ) -> Result<(Object<'py>, Option<Object<'py>>, bool), Stop> {
+        if is_true(py, &self.block_ms)? {
+            return Err(Stop::Unsupported);
+        }
         let bind = |field: &Field| field.as_ref().map(|value| value.bind(py).clone());
         Ok((bind(&self.args).ok_or(Stop::Unsupported)?, bind(&self.key), is_true(py, &self.binary)?))
     }

@@ -27,6 +27,7 @@ thread_local! {
 /// A borrowed connection. If an exception drops it, its pool entry closes the connection and is replaced.
 pub(crate) struct Lease<'py> {
     pool: Object<'py>,
+    waiters: Object<'py>,
     entry: Object<'py>,
     connection: Object<'py>,
     descriptor: libc::c_int,
@@ -38,7 +39,8 @@ impl<'py> Lease<'py> {
     /// Borrows the pool's most recently used connection, if it is open and healthy and no thread waits for it.
     pub(crate) fn acquire(pool: Object<'py>, now_ms: i64) -> PyResult<Option<Self>> {
         let py = pool.py();
-        if has_waiters(&pool)? {
+        let waiters = pool.getattr(intern!(py, "waiters"))?;
+        if waiters.is_truthy()? {
             return Ok(None);
         }
         let entry = match pool.getattr(intern!(py, "take_entry"))?.call0() {
@@ -58,21 +60,17 @@ impl<'py> Lease<'py> {
                 if idle_ms != 0 {
                     connection.setattr(used_at, now_ms)?;
                 }
-                return Ok(Some(Self { pool, entry, connection, descriptor, tls }));
+                return Ok(Some(Self { pool, waiters, entry, connection, descriptor, tls }));
             }
         }
-        return_entry(&pool, &entry).map(|()| None)
+        return_entry(&pool, &waiters, &entry).map(|()| None)
     }
 }
 
-fn has_waiters(pool: &Object<'_>) -> PyResult<bool> {
-    pool.getattr(intern!(pool.py(), "waiters"))?.is_truthy()
-}
-
-fn return_entry(pool: &Object<'_>, entry: &Object<'_>) -> PyResult<()> {
+fn return_entry(pool: &Object<'_>, waiters: &Object<'_>, entry: &Object<'_>) -> PyResult<()> {
     let py = pool.py();
     pool.getattr(intern!(py, "return_entry"))?.call1((entry,))?;
-    if has_waiters(pool)? || pool.getattr(intern!(py, "closed"))?.is_truthy()? {
+    if waiters.is_truthy()? || pool.getattr(intern!(py, "closed"))?.is_truthy()? {
         pool.call_method0(intern!(py, "notify_returned"))?;
     }
     Ok(())
@@ -124,7 +122,7 @@ impl<'a, 'py> RoundTrip<'a, 'py> {
 
     /// Returns the connection to its pool. No reply may be outstanding.
     pub(crate) fn release(&mut self) -> PyResult<()> {
-        return_entry(&self.lease.pool, &self.lease.entry)
+        return_entry(&self.lease.pool, &self.lease.waiters, &self.lease.entry)
     }
 
     /// Returns the `Progress` from which Python resumes the round trip.

@@ -2,7 +2,7 @@
 //!
 //! All state stays in the client's Python objects. The Python twin makes an attempt that must connect or wait for a
 //! connection, and resumes a round trip that one `send` and one `recv` do not complete. Only the twin waits, so
-//! `limit`, the call's `LimitFields`, is just passed on.
+//! the call's `budget` is just passed on.
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
@@ -56,14 +56,14 @@ impl Transport {
         request: &Object<'py>,
         payload: Option<&Bound<'py, PyBytes>>,
         now_ms: i64,
-        limit: &Object<'py>,
+        budget: &Object<'py>,
     ) -> PyResult<Object<'py>> {
         let py = request.py();
-        match self.try_send(request, payload, now_ms, limit) {
+        match self.try_send(request, payload, now_ms, budget) {
             Ok(reply) => Ok(reply),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                self.twin.bind(py).call_method1(intern!(py, "send"), (request, payload, now_ms, limit))
+                self.twin.bind(py).call_method1(intern!(py, "send"), (request, payload, now_ms, budget))
             }
         }
     }
@@ -72,14 +72,14 @@ impl Transport {
         &self,
         fan_out: &Object<'py>,
         now_ms: i64,
-        limit: &Object<'py>,
+        budget: &Object<'py>,
     ) -> PyResult<Object<'py>> {
         let py = fan_out.py();
-        match self.try_send_all(fan_out, now_ms, limit) {
+        match self.try_send_all(fan_out, now_ms, budget) {
             Ok(failed) => Ok(failed),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, limit))
+                self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, budget))
             }
         }
     }
@@ -88,10 +88,10 @@ impl Transport {
         &self,
         requests: &Object<'py>,
         now_ms: i64,
-        limit: &Object<'py>,
+        budget: &Object<'py>,
     ) -> PyResult<Object<'py>> {
         let (py, mut session) = (requests.py(), None);
-        let result = self.try_send_chunk(requests, &mut session, now_ms, limit);
+        let result = self.try_send_chunk(requests, &mut session, now_ms, budget);
         if let Some(session) = session {
             self.tokens.bind(py).call_method1(intern!(py, "release"), (session,))?;
         }
@@ -99,7 +99,7 @@ impl Transport {
             Ok(outcome) => Ok(outcome),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                self.twin.bind(py).call_method1(intern!(py, "send_chunk"), (requests, now_ms, limit))
+                self.twin.bind(py).call_method1(intern!(py, "send_chunk"), (requests, now_ms, budget))
             }
         }
     }
@@ -118,14 +118,14 @@ impl Transport {
         request: &Object<'py>,
         payload: Option<&Bound<'py, PyBytes>>,
         now_ms: i64,
-        limit: &Object<'py>,
+        budget: &Object<'py>,
     ) -> Result<Object<'py>, Stop> {
         let py = request.py();
         self.check_ready(py)?;
         let (args, key, binary) = request.cast::<RequestFields>()?.borrow().wire_fields(py)?;
         let encoded = if payload.is_none() { encode_command(&args)? } else { Vec::new() };
-        let payload = payload.map_or(encoded.as_slice(), |payload| payload.as_bytes());
-        let mut trips = [RoundTrip::new(self.lease(&self.address_of(request, key)?, now_ms)?, payload)];
+        let bytes = payload.map_or(encoded.as_slice(), |payload| payload.as_bytes());
+        let mut trips = [RoundTrip::new(self.lease(&self.address_of(request, key)?, now_ms)?, bytes)];
         transfer(py, &mut trips)?;
         let [mut trip] = trips;
         let reply = match trip.take_reply(self.decodes && !binary)? {
@@ -136,14 +136,17 @@ impl Transport {
             reply => reply,
         };
         let progress = trip.progress(PyList::new(py, reply)?)?;
-        Ok(self.twin.bind(py).call_method1(intern!(py, "resume"), (request, progress, now_ms, limit))?)
+        Ok(self
+            .twin
+            .bind(py)
+            .call_method1(intern!(py, "resume"), (request, payload, progress, now_ms, budget))?)
     }
 
     fn try_send_all<'py>(
         &self,
         fan_out: &Object<'py>,
         now_ms: i64,
-        limit: &Object<'py>,
+        budget: &Object<'py>,
     ) -> Result<Object<'py>, Stop> {
         let py = fan_out.py();
         self.check_ready(py)?;
@@ -165,7 +168,7 @@ impl Transport {
         let (replies, binary) =
             (fan_out.getattr(intern!(py, "replies"))?, fan_out.getattr(intern!(py, "binary"))?);
         let resume = |started| {
-            self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, limit, started))
+            self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, budget, started))
         };
         let failed =
             self.exchange(&shares, replies.cast()?, now_ms, |position| binary.contains(position), resume)?;
@@ -178,7 +181,7 @@ impl Transport {
         requests: &Object<'py>,
         session: &mut Option<Object<'py>>,
         now_ms: i64,
-        limit: &Object<'py>,
+        budget: &Object<'py>,
     ) -> Result<Object<'py>, Stop> {
         let py = requests.py();
         self.check_ready(py)?;
@@ -191,7 +194,7 @@ impl Transport {
         let shares = self.encode_by_primary(py, &commands, session.as_ref())?;
         let replies = PyList::new(py, commands.iter().map(|_| py.None()))?;
         let resume = |started| {
-            let args = (requests, session.take(), &replies, started, now_ms, limit);
+            let args = (requests, session.take(), &replies, started, now_ms, budget);
             self.twin.bind(py).call_method1(intern!(py, "resume_chunk"), args)
         };
         let outcome =

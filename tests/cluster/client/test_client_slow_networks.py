@@ -126,7 +126,11 @@ def test_slow_dns_lookup_is_not_an_outage(shell: str, resolver: Resolver, delay_
 
 def test_probes_recover_despite_a_slow_dns_lookup(shell: str, resolver: Resolver) -> None:
     async def scenario(client: Any) -> None:
-        await fail_fast(client)
+        if shell == "blocking":  # it cannot abandon a lookup, so it uses the result
+            assert await client.run(read_request("EXISTS", "k"), client.breaker.budget) == 1
+            client.breaker.trip("k")
+        else:
+            await fail_fast(client)
         wait_until(lambda: bool(dialing._slow_lookups), "the lookup, which a real cooldown outlasts")
         assert await recovers(client, probes=1)
 
