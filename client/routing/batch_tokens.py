@@ -61,6 +61,9 @@ def token_positions(
     """
     if not any(request.needs_token(covers_overwrites) for request in requests):
         return ()
+    accesses, choices = [request.access for request in requests], {request.use_token for request in requests}
+    if READ not in accesses and choices == {None} and None not in slots:
+        return range(len(requests))  # a common case, which needs no check of each slot
     positions = []
     written_slots: set[int | None] = set()
     for position in range(len(requests) - 1, -1, -1):
