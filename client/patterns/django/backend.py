@@ -130,11 +130,10 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return timeout * 1_000
         return None if timeout is None else max(0, round(to_seconds(timeout) * 1_000))
 
-    def _with_prefix(self, prefix: str | None) -> Self:
-        """Return a backend whose ``KEY_PREFIX`` is ``prefix``, or this backend for None."""
-        if prefix is None:
-            return self
-        return type(self)(self._config.urls, {**self._params, "KEY_PREFIX": prefix})
+    def _with_prefix(self, prefix: str) -> Self:
+        """Return a backend for deletions under another ``KEY_PREFIX``. It starts no near cache of its own."""
+        options = {**self._params.get("OPTIONS", {}), "near_cache": False}
+        return type(self)(self._config.urls, {**self._params, "KEY_PREFIX": prefix, "OPTIONS": options})
 
     def validate_key(self, key: Any) -> None:
         # Django's check is slow, so it sees only the keys that it may warn about.

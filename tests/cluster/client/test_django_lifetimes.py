@@ -27,7 +27,7 @@ from pycluster.client.patterns.django import ClusterCache, lock
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-LOCK_TTL_S = 1.5
+LOCK_TTL_S = 2
 PRELOADED_WORKER = """
 import sys
 from django.conf import settings
