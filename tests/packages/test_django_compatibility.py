@@ -74,7 +74,7 @@ EQUAL = {
     ],
     "deletions": [
         *on_each_key("c.delete({key}, {each})", ("", "2", "prefix='site'", "prefix='other'", "1, 'site'")),
-        *(f"c.delete_many({keys})" for keys in ("[]", "['expiring', 'expiring', 'k']", "iter(['expiring'])")),
+        *(f"c.delete_many({keys})" for keys in ("['k']", "['expiring', 'expiring']", "iter(['expiring'])")),
         *(f"c.delete_pattern({each})" for each in ("'*'", "'[e]x*'", "'missing'", "7", "'*', version=2")),
         *(f"c.delete_pattern('*', {each})" for each in ("itersize=1", "prefix='site'", "prefix='other'")),
         *(f"sorted(c.keys({each}))" for each in ("'*'", "'p?rs*'", "'missing'", "'*', 2", "'*', '*'")),
@@ -111,6 +111,7 @@ EQUAL = {
 }
 DOCUMENTED = {
     "c.set_many({'k': 1})": [],
+    "c.delete_many([])": None,
     "list(c.iter_keys('*', 1, None, 1))": "error",
     "list(c.iter_keys('*', 1, server))": [],
     "c.persist('persistent')": True,

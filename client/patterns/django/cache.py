@@ -269,13 +269,15 @@ class ClusterCache(CachingBackend):
         is_stored = await self._arun("", steps, not self.enabled, len(values) if ttl_ms == 0 else 0)
         return [] if is_stored else list(unstored.values())
 
-    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> int:
-        """Delete keys, and return how many existed."""
-        names = self._make_full_keys(keys, version)
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> int | None:
+        """Delete keys, and return how many existed. Without keys, return None, as Django requires."""
+        if not (names := self._make_full_keys(keys, version)):
+            return None
         return sum(self._run("", self._values.delete(names, self._ignore_exceptions), [], len(names)))
 
-    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> int:
-        names = self._make_full_keys(keys, version)
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> int | None:
+        if not (names := self._make_full_keys(keys, version)):
+            return None
         return sum(await self._arun("", self._values.delete(names, self._ignore_exceptions), [], len(names)))
 
     def clear(self) -> None:

@@ -59,10 +59,10 @@ CASES = {
         "in_child": "assert hasattr(sys.modules['pycluster.client.address'], 'Address')",
     },
     "Django's clients": {
-        "setup": "from pycluster.client.patterns.django.clients import CLIENTS",
+        "setup": "from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig",
         "lock": "CLIENTS._lock",
         "while_held": FOREVER,
-        "in_child": "CLIENTS.close_stale_clients()",
+        "in_child": "CLIENTS.blocking_driver(ClientConfig(['redis://127.0.0.1:1'], {}))",
     },
     "commits": {
         "setup": "from pycluster.client.patterns.freshness import commits",
