@@ -22,9 +22,10 @@ RECHECK_MS: Final = 200
 class _Waiter(Generic[C]):
     """A waiting thread. Two threads may serve it at once, so it can receive more than one entry."""
 
-    __slots__ = ("received", "wakeup")
+    __slots__ = ("is_queued", "received", "wakeup")
 
     def __init__(self) -> None:
+        self.is_queued = True
         self.received: list[PoolEntry[C]] = []
         self.wakeup = Wakeup()
 
@@ -74,5 +75,7 @@ class FairEntries(PoolEntries[C]):
             self._dequeue(waiter)
 
     def _dequeue(self, waiter: _Waiter[C]) -> None:
-        with contextlib.suppress(ValueError):  # both the waiter and its server remove it
-            self.waiters.remove(waiter)
+        if waiter.is_queued:  # saves a search of the entire queue
+            with contextlib.suppress(ValueError):  # the waiter and its server may both get here
+                self.waiters.remove(waiter)
+            waiter.is_queued = False

@@ -10,6 +10,7 @@ import attrs
 from pycluster.client.errors import (
     ClusterDownError,
     ClusterError,
+    ConnectionLostError,
     DeadlineExceededError,
     LoadingError,
     MasterDownError,
@@ -64,7 +65,8 @@ def assess_failure(error: BaseException, *, is_admission: bool = False) -> Verdi
         is_admission: Whether the fallback decides on a lock or a rate limit. After a local timeout the
             cluster still admits other callers, so such a call must not fall back.
     """
-    if is_local_timeout(error):
+    # A write that may have run reports its lost connection, even if its retry has timed out locally.
+    if is_local_timeout(error.__cause__ if isinstance(error, ConnectionLostError) else error):
         return Verdict(opens_breaker=False, falls_back=not is_admission)
     is_unavailable = isinstance(error, _UNAVAILABLE_ERRORS)
     if isinstance(error, ResponseError):

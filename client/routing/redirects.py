@@ -253,6 +253,12 @@ class RetryState:
                 add_note(error, f"gave up after {self._failures} attempts")
                 return GiveUp(error, rule.refresh)
             delay_ms = backoff_ms(self._failures - 1, rng)
+        is_lost = isinstance(error, ConnectionLostError) and not self.is_partitioned
+        if now_ms > self.deadline_ms and (is_lost or isinstance(error, RedirectError)):
+            # A healthy node causes these too. Only a delay of this process has left no time for the retry.
+            timeout = DeadlineExceededError("a retry", source, maybe_executed=is_lost, is_local=True)
+            timeout.__cause__ = error
+            return GiveUp(timeout, rule.refresh)
         if now_ms + delay_ms >= self.deadline_ms:
             add_note(error, "gave up because the command would exceed its timeout")
             return GiveUp(error, rule.refresh)

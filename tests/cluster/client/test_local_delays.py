@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
@@ -18,6 +19,7 @@ from support.waiting import wait_until
 
 from pycluster.client import Cluster
 from pycluster.client.connections import connection, tcp
+from pycluster.client.connections.readiness import wait_ready
 from pycluster.client.errors import DeadlineExceededError, WrongTypeError
 from pycluster.client.patterns.steps.steps import read_request
 from pycluster.client.routing.circuit_breaker import RetryBudget
@@ -67,9 +69,10 @@ def test_waiters_are_served_in_order_and_not_overtaken(server, threads, implemen
     with Cluster(*server.address, pool_size_max=1) as client:
         pool = client._executor.pool_of(server.address)
         entry = pool.take_entry()
+        results = []
         for number in range(5):
-            threads.submit(client.get, str(number))
-            wait_until(lambda count=number + 1: len(pool.waiters) == count, "the next waiter")
+            results.append(threads.submit(client.get, str(number)))
+            wait_until(lambda: len(pool.waiters) == len(results), "the next waiter")
         pool.return_entry(entry)  # the accelerator has not yet notified the waiters
         client.get("late")
         assert [command[1] for command in server.received] == [b"0", b"1", b"2", b"3", b"4", b"late"]
@@ -126,9 +129,9 @@ def test_stalls_while_connecting_and_loading_slots_are_not_silence(
 
     if is_tls and shutil.which("openssl") is None:
         pytest.skip("needs openssl to create a certificate")
-    wait_ready, turns = connection.wait_ready, itertools.cycle([False, True])
+    turns = itertools.cycle([False, True])
     with contextlib.ExitStack() as stack:
-        address, settings = server.address, {}
+        address, settings = server.address, dict[str, Any]()
         if is_tls:
             certificate, key = make_certificate(tmp_path)
             address = stack.enter_context(TlsProxy(server.address, certificate, key)).address
@@ -163,6 +166,21 @@ def test_stall_while_connecting_does_not_slow_the_detection_of_outages(server, s
     monkeypatch.setattr(connection, "_connect", connect_and_stall)
     with Cluster(*server.address, timeout_s=6_000) as client:
         assert client.breaker.budget.limit_ms < 500_000
+
+
+@pytest.mark.parametrize("reply", [None, b"-MOVED 7629 127.0.0.1:1\r\n"])
+def test_retry_that_a_stall_has_prevented_is_no_outage(server, stall, monkeypatch, reply):
+    def stall_and_reply(_command):
+        stall(601)
+        return reply
+
+    with Cluster(*server.address, timeout_s=600) as client:
+        server.script = stall_and_reply
+        # The reply has arrived by the time that the process resumes.
+        monkeypatch.setattr(connection, "wait_ready", lambda interests, _: wait_ready(interests, 60_000))
+        with pytest.raises(DeadlineExceededError) as caught:
+            client.run(GET, BUDGET)
+        assert not assess_failure(caught.value).opens_breaker
 
 
 def test_slot_table_is_refreshed_although_the_pool_is_exhausted(server):
@@ -226,9 +244,10 @@ def test_dropped_client_closes_its_connections_without_a_garbage_collection(serv
         assert client.get("k") == b"v"
         with contextlib.suppress(WrongTypeError):
             client.get("k")
-        sock = client._executor.pool_of(server.address)._entries._free[-1].connection.raw_socket
+        idle = client._executor.pool_of(server.address)._entries._free[-1].connection
         del client
-        assert sock.fileno() == -1
+        assert idle is not None
+        assert idle.fileno() == -1
     finally:
         gc.enable()
 

@@ -8,6 +8,7 @@ from pycluster.client.address import Address
 from pycluster.client.errors import (
     FREE_CONNECTION,
     ConnectionFailedError,
+    ConnectionLostError,
     DeadlineExceededError,
     LoadingError,
     NoNodeReachableError,
@@ -26,6 +27,7 @@ from pycluster.client.routing.circuit_breaker import (
     Probe,
 )
 from pycluster.client.routing.outages import Verdict, assess_failure, tolerate_startup_outage
+from pycluster.client.routing.redirects import error_after_ambiguous_write
 from pycluster.client.routing.router import Router
 from pycluster.client.routing.slot_cache import Shard, SlotRange
 
@@ -160,9 +162,10 @@ def is_outage(error: Exception) -> bool:
 def test_local_timeout_opens_no_breaker_and_admits_nobody(is_admission: bool) -> None:
     pool = DeadlineExceededError(FREE_CONNECTION, ONE, maybe_executed=False)
     stalled = DeadlineExceededError("the reply", ONE, maybe_executed=True, is_local=True)
+    lost = error_after_ambiguous_write(ConnectionLostError(ONE, "closed by the server"), pool)
     silent = DeadlineExceededError("the reply", ONE, maybe_executed=True)
-    assert [assess_failure(error, is_admission=is_admission) for error in (pool, stalled, silent)] == [
-        *[Verdict(opens_breaker=False, falls_back=not is_admission)] * 2,
+    assert [assess_failure(error, is_admission=is_admission) for error in (pool, stalled, lost, silent)] == [
+        *[Verdict(opens_breaker=False, falls_back=not is_admission)] * 3,
         Verdict(opens_breaker=True, falls_back=True),
     ]
     assert "pool_size_max" in str(pool)
