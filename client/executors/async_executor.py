@@ -27,7 +27,7 @@ from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.request import Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
-from pycluster.client.routing.batch_items import Attempt, NodeAttempt
+from pycluster.client.routing.batch_items import Attempt, NodeAttempt, NodeBatch
 from pycluster.client.routing.batch_tokens import add_tokens, fan_out_deadline_ms
 from pycluster.client.routing.redirects import attempt_deadline_ms
 from pycluster.client.routing.router import Router
@@ -36,6 +36,12 @@ from pycluster.runtime.clock import monotonic_ms, monotonic_ns, new_rng
 
 SMALL_FAN_OUT_MAX: Final = 64
 """Up to this number, the commands of one call share the connections and system calls of single commands."""
+
+FAILED_ROUNDS_MIN: Final = 4
+"""The time of a round that ends in errors counts against a fail-fast limit, but only up to this fraction.
+
+A stalled event loop thus cannot turn one redirect into an outage, and a busy one still detects a real outage.
+"""
 
 
 class AsyncExecutor:
@@ -243,27 +249,39 @@ class AsyncExecutor:
         await self._run_batch(batch, CallTimer.after(batch.deadline_ms - monotonic_ms()))
 
     async def _run_batch(self, batch: Batch, timer: CallTimer) -> None:
-        """Run a batch. Only silence and backoff use up the limit of ``timer``, and so of the retries."""
+        """Run a batch. Retries end when the limit of ``timer`` is used up, or a fail-fast caller's circuit
+        breaker opens.
+        """
+        router, round_ms_max = self.router, (timer.spent_ms + timer.limit_ms) // FAILED_ROUNDS_MIN
         timer.is_fail_fast = batch.retries_max is not None
+        yields_to_breaker = timer.is_fail_fast and not router.outages
         try:
             while batch.has_pending():
+                start_ms = monotonic_ms()
                 # The batch extends its deadline to follow a redirect.
-                timer.limit_ms = max(1, timer.limit_ms, batch.deadline_ms - monotonic_ms())
+                limit_ms = timer.limit_ms = max(1, timer.limit_ms, batch.deadline_ms - start_ms)
                 await self._slots.refresh_if_due(timer)
                 if (fan_out := batch.fan_out) is not None:
                     session = batch.start()
                     failed = await self._send_all(fan_out, timer)
                     batch.handle_first_attempt(session, failed, now_ms=monotonic_ms())
                     continue
-                if wait_ms := batch.ms_until_next_due(monotonic_ms()):
-                    await anyio.sleep(wait_ms / 1_000)
-                    timer.charge(wait_ms)
-                await self._run_round(batch, timer)
+                shares, calls = await self._send_due(batch, timer)
+                now_ms = monotonic_ms()
+                timer.limit_ms = min(timer.limit_ms, limit_ms - min(now_ms - start_ms, round_ms_max))
+                if yields_to_breaker and calls and all(router.has_outage(call.address) for call in calls):
+                    timer.limit_ms = 0
+                batch.deadline_ms = timer.retry_deadline_ms(now_ms)
+                for share, call in zip(shares, calls, strict=True):
+                    batch.handle_replies(share, call.replies, call.error, now_ms=now_ms)
         finally:
             batch.close()
 
-    async def _run_round(self, batch: Batch, timer: CallTimer) -> None:
-        """Send the commands that are due. They may block or open a transaction, so each node's are pooled."""
+    async def _send_due(self, batch: Batch, timer: CallTimer) -> tuple[list[NodeBatch], list[PipelinedCall]]:
+        """Send the next commands on pooled connections, because they may block or open a transaction."""
+        if wait_ms := batch.ms_until_next_due(monotonic_ms()):
+            await anyio.sleep(wait_ms / 1_000)
+            timer.charge(wait_ms)
         batch.deadline_ms = timer.retry_deadline_ms(now_ms := monotonic_ms())
         shares, calls = batch.node_batches(now_ms), []
         reserve_ms = batch.deadline_ms - batch.round_deadline_ms(shares, now_ms)
@@ -274,9 +292,7 @@ class AsyncExecutor:
             calls.append(call)
         await run_calls(calls, self._loops.current(), None)
         timer.charge_for(calls)
-        batch.deadline_ms = timer.retry_deadline_ms(now_ms := monotonic_ms())
-        for share, call in zip(shares, calls, strict=True):
-            batch.handle_replies(share, call.replies, call.error, now_ms=now_ms)
+        return shares, calls
 
     async def open(
         self, key: Argument | None, node: tuple[str, int] | None, options: ClientOptions | None = None
