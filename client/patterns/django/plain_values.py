@@ -345,10 +345,14 @@ class PlainValues:
         if value is MISSING:
             return False
         ttl_ms = None if ttl_ms == -1 else max(0, ttl_ms)
-        if not self._is_plain(raw):
-            raw = self.encode(value, stored_tags(raw))
-        yield from self.set({new_key: _Encoded(raw)}, ttl_ms)
-        yield from self.delete([key])
+        moved = raw if self._is_plain(raw) else self.encode(value, stored_tags(raw))
+        yield from self.set({new_key: _Encoded(moved)}, ttl_ms)
+        try:
+            yield Send(Request(("UNLINK", key), key, WRITE))
+        finally:
+            drop_copies((key,))
+        if is_multipart(raw):
+            yield from free_parts([key], [raw])
         return True
 
     def touch(self, key: str, ttl_ms: int | None) -> Steps[bool]:
