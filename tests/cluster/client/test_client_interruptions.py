@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import inspect
 import itertools
 import signal
-import sys
 import threading
 import time
 from collections.abc import Callable
-from types import FrameType
-from typing import Any
 
 import pytest
+from client_servers.interruptions import TimeLimitError, interrupt
 from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
 from support.accelerator import both_implementations
 from support.waiting import wait_until
 
-from pycluster import client as client_package
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.connections import async_shared_attempt
 from pycluster.client.connections.async_calls import Call
@@ -30,40 +26,6 @@ from pycluster.client.patterns import Lock
 from pycluster.client.protocol.resp import pack
 from pycluster.runtime.clock import monotonic_ms
 from pycluster.supervisor.testing.local_cluster import LocalCluster
-
-CLIENT_DIRECTORY = client_package.__path__[0]
-
-
-class TimeLimitError(Exception):
-    """The exception that a job queue raises from its signal handler."""
-
-
-def interrupt(work: Callable[[], object], step: int, path: str = CLIENT_DIRECTORY) -> bool:
-    """Raise `TimeLimitError` before the `step`-th instruction in `path`. Return False if `work` finishes
-    first.
-    """
-    steps = itertools.count(1)
-
-    def trace(frame: FrameType, event: str, _: object) -> Any:
-        if not frame.f_code.co_filename.startswith(path):
-            return None
-        frame.f_trace_opcodes = True
-        # Instructions without a line number are internal to the interpreter and do not handle signals.
-        if event == "opcode" and frame.f_lineno is not None and next(steps) == step:
-            raise TimeLimitError
-        return trace
-
-    gc.disable()  # finalizers of earlier clients would count as steps
-    sys._getframe().f_trace_opcodes = True  # otherwise Python 3.12 and 3.13 emit no opcode events
-    sys.settrace(trace)
-    try:
-        work()
-    except TimeLimitError:
-        return True
-    finally:
-        sys.settrace(None)
-        gc.enable()
-    return False
 
 
 def echo(command: list[bytes]) -> bytes:
