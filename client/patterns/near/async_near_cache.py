@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 
 import anyio
 
 from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.connections.event_loop import asyncio_loop, running_loop
+from pycluster.client.connections.event_loop import call_soon_threadsafe, running_loop
 from pycluster.client.patterns.near.state import Decode, NearSettings, NearState, PendingCopy
 from pycluster.client.patterns.near.store import MISSING, RAW_VARIANT
 
@@ -37,15 +36,9 @@ class AsyncNearCache(NearState):
         changes.
         """
         done, loop = anyio.Event(), running_loop()
-        call_soon = loop.run_sync_soon if asyncio_loop() is None else loop.call_soon_threadsafe
-
-        def wake() -> None:
-            with contextlib.suppress(RuntimeError):  # the caller was cancelled, and its loop has closed
-                call_soon(done.set)
-
         copy = PendingCopy(self._store.reserve(keys, variant), [("GET", key) for key in keys], decode)
         try:
-            self._start_copy(self._cluster, copy, wake)
+            self._start_copy(self._cluster, copy, lambda: call_soon_threadsafe(loop, done.set))
             with anyio.move_on_after(self._cluster.options.timeout_ms / 1_000):
                 await done.wait()
         finally:

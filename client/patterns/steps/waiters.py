@@ -81,7 +81,7 @@ class Waiters:
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
     ) -> None:
         self._event, self._scope, self._monotonic_ms = event, scope, monotonic_ms
-        self._queues: dict[Hashable, list[Ticket]] = {}
+        self._queues: dict[tuple[Hashable, Hashable], list[Ticket]] = {}
         self._blocked: weakref.WeakSet[Ticket] = weakref.WeakSet()
         track_forks(self)
 

@@ -15,7 +15,7 @@ from pycluster.client.patterns import AsyncLock, Cache, Lock, LockLostError
 from pycluster.client.patterns.locks import locking
 from pycluster.client.patterns.steps import waiters
 from pycluster.client.patterns.steps.renewer import RENEWER
-from pycluster.client.patterns.steps.steps import Send
+from pycluster.client.patterns.steps.steps import Send, blocking_request
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 
@@ -41,7 +41,7 @@ def blocked_count(client: Cluster[bytes]) -> int:
 
 
 def test_threads_get_the_lock_in_order_of_arrival(scripted: tuple[str, int]) -> None:
-    order = []
+    order: list[bool] = []
 
     def work(number: int) -> None:
         with patient(Lock(cluster, "fifo", ttl=600, wait=60)):
@@ -112,6 +112,16 @@ def test_holder_that_acquires_again_yields_to_the_woken_waiter(
             advance(slow, attempt)
 
 
+def test_overtaken_waiter_blocks_although_other_waiters_must_poll() -> None:
+    state, request = (
+        waiters.Waiters(threading.Event),
+        blocking_request("BLPOP", "k", 60, key="k", block_ms=60_000),
+    )
+    idle = [state.wait_for_change(request, request) for _ in range(waiters.BLOCKED_MAX)]
+    assert sum(isinstance(next(steps), Send) for steps in idle) < len(idle)
+    assert isinstance(next(state.wait_for_change(request, request, is_overtaken=True)), Send)
+
+
 def test_waiter_skips_a_caller_that_has_stopped(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -150,8 +160,13 @@ def test_waiters_for_the_loads_of_many_caches_share_the_limit(
 
 def test_slow_renewal_delays_no_other_renewal() -> None:
     slow, quick, release = threading.Event(), threading.Semaphore(0), threading.Event()
+
+    def hang(started: threading.Event) -> None:
+        started.set()
+        release.wait(600)
+
     try:
-        RENEWER.start(slow, lambda started: (started.set(), release.wait(600)), 1)
+        RENEWER.start(slow, hang, 1)
         assert slow.wait(60)
         RENEWER.start(quick, threading.Semaphore.release, 1)
         assert all(quick.acquire(timeout=60) for _ in range(3))
