@@ -2,15 +2,24 @@
 
 A node's silence counts from the moment that a request has left this process, and restarts whenever a transfer
 makes progress. All other time, such as a wait for a connection or for the GIL, counts only towards the end.
+
+Silence is the sum of the planned lengths of waits that found no data. A suspension therefore adds at most one
+short wait, even if it stops the node too.
 """
 
 from __future__ import annotations
+
+from typing import Final
 
 import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.runtime import clock
+
+SHORT_WAIT_MS: Final = 200
+LONG_WAIT_MS: Final = 1_000
+"""The length of each wait once a node has been silent for this long."""
 
 
 @attrs.define(eq=False)
@@ -46,9 +55,13 @@ class TimeLimit:
         """Return when to stop waiting for a node that has been silent since ``since_ms``."""
         return min(since_ms + self.silence_ms, self.end_ms)
 
-    def remaining_ms(self) -> int:
-        """Return how long to wait for a node whose silence starts now."""
-        return min(self.silence_ms, self.end_ms - clock.monotonic_ms())
+    def next_wait_ms(self, silent_ms: int) -> int:
+        """Return how long to wait next for a node that has been silent for ``silent_ms``.
+
+        Add the result to the silence if nothing arrives. If it is not positive, check the socket a last time.
+        """
+        wait_ms = SHORT_WAIT_MS if silent_ms < LONG_WAIT_MS else LONG_WAIT_MS
+        return min(wait_ms, self.silence_ms - silent_ms, self.end_ms - clock.monotonic_ms())
 
     def for_step(self, silence_ms: int, block_ms: int = 0) -> TimeLimit:
         """Return the limit of a step that tolerates another length of silence."""

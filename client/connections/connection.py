@@ -15,7 +15,7 @@ from pycluster.client.connections.dialing import TIMED_OUT, AddressInfo, Dialer,
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS, UPLOAD_CHECK_MS
+from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -56,13 +56,14 @@ class Connection(Channel):
     Attributes:
         raw_io: What the accelerator needs to send and receive: the descriptor, the parser's ``has_data`` and
             the TLS socket, if any. None unless the socket is open and in blocking mode.
+        silent_ms: The total length of all waits that have found no data.
     """
 
-    __slots__ = ("_blocking_recv", "_silent_ms", "raw_io")
+    __slots__ = ("_blocking_recv", "raw_io", "silent_ms")
 
     def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
         super().__init__(sock, address, options)
-        self._silent_ms = 0  # the total of all waits that have found no data
+        self.silent_ms = 0
         # gevent sockets ignore SO_RCVTIMEO and would block forever.
         recv = (
             accelerator.load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
@@ -160,7 +161,7 @@ class Connection(Channel):
 
     def _record_setup(self, options: ClientOptions, start_ms: int) -> None:
         """Measure the setup, which widens fail-fast limits. Local delays must not, so silence caps it."""
-        longest_ms = FAST_SETUP_MS + SETUP_PER_SILENCE * self._silent_ms
+        longest_ms = FAST_SETUP_MS + SETUP_PER_SILENCE * self.silent_ms
         options.latency.setup_ms = min(clock.monotonic_ms() - start_ms, longest_ms)
 
     def close(self) -> None:
@@ -209,7 +210,7 @@ class Connection(Channel):
         view = memoryview(payload)
         try:
             while (sent := sent + self.send_some(view[sent:])) < len(view):
-                self._wait(WRITABLE, limit, clock.monotonic_ms())
+                self._wait(WRITABLE, limit, 0)
         except BaseException:
             self.abort()  # the server would read the next command as part of this one
             raise
@@ -217,7 +218,7 @@ class Connection(Channel):
     def _read(self, binary: bool, limit: TimeLimit) -> Any:
         late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            late_count = self._receive_more(limit, clock.monotonic_ms(), late_count)
+            late_count = self._receive_more(limit, 0, late_count)
         return reply
 
     def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
@@ -242,13 +243,13 @@ class Connection(Channel):
         limit, late_count = TimeLimit.within(round(timeout_s * 1_000)), 0
         try:
             while (message := self.next_push()) is None:
-                late_count = self._receive_more(limit, clock.monotonic_ms(), late_count)
+                late_count = self._receive_more(limit, 0, late_count)
         except DeadlineExceededError:
             return None
         return message
 
-    def read_replies(self, binary: bytes, replies: list[Any], limit: TimeLimit, sent_ms: int) -> None:
-        """Append one reply per byte of ``binary`` to ``replies``, for commands that were sent at ``sent_ms``.
+    def read_replies(self, binary: bytes, replies: list[Any], limit: TimeLimit, silent_ms: int) -> None:
+        """Append one reply per byte of ``binary`` to ``replies``. The node has been silent for ``silent_ms``.
 
         Raises the same errors as :meth:`call`, leaving earlier replies in the list.
         """
@@ -259,50 +260,44 @@ class Connection(Channel):
         ):  # cheaper than polling first
             if self.next_replies(binary, replies):
                 return
-            sent_ms = clock.monotonic_ms()
-        late_count = self._receive_more(limit, sent_ms, 0)
+            silent_ms = 0
+        late_count = self._receive_more(limit, silent_ms, 0)
         while not self.next_replies(binary, replies):
-            late_count = self._receive_more(limit, clock.monotonic_ms(), late_count)
+            late_count = self._receive_more(limit, 0, late_count)
 
-    def _receive_more(self, limit: TimeLimit, since_ms: int, late_count: int) -> int:
+    def _receive_more(self, limit: TimeLimit, silent_ms: int, late_count: int) -> int:
         """Wait for data and receive it. Raises the same errors as :meth:`call`.
 
         `late_count` counts the receives after the end of the call. Returns the new count.
         """
         if late_count >= RECEIVES_PAST_DEADLINE_MAX:
             raise limit.timeout_error("the reply", self.address, 0, maybe_executed=True)
-        self._wait(READABLE, limit, since_ms)
+        self._wait(READABLE, limit, silent_ms)
         self.receive()
-        return late_count + (since_ms >= limit.end_ms)
+        return late_count + (clock.monotonic_ms() >= limit.end_ms)
 
-    def _wait(self, events: int, limit: TimeLimit, since_ms: int) -> None:
-        """Wait for ``events`` on the socket, whose peer has been silent since ``since_ms``.
-
-        The last check follows the deadline, so a delay of this thread is never mistaken for silence.
+    def _wait(self, events: int, limit: TimeLimit, silent_ms: int) -> None:
+        """Wait for ``events`` on the socket, whose peer has already been silent for ``silent_ms``.
 
         Raises:
             DeadlineExceededError: the limit has expired.
             ConnectionLostError: the peer is unreachable.
         """
-        interests, interval_ms, queued_bytes = {self.fileno(): events}, UPLOAD_CHECK_MS, 0
-        while True:
-            remaining_ms = limit.deadline_ms(since_ms) - clock.monotonic_ms()
-            if wait_ready(interests, min(remaining_ms, interval_ms)):
-                self.stop_probing()
-                return
-            self._silent_ms += max(0, min(remaining_ms, interval_ms))
+        interests, queued_bytes = {self.fileno(): events}, 0
+        wait_ms = limit.next_wait_ms(silent_ms)
+        while not wait_ready(interests, wait_ms):
+            if wait_ms <= 0:
+                is_sent = events == READABLE
+                waited_for = "the reply" if is_sent else "the command to be sent"
+                raise limit.timeout_error(waited_for, self.address, silent_ms, maybe_executed=is_sent)
+            self.silent_ms += wait_ms
+            # While the kernel's send queue shrinks, the node is still receiving the command.
             previous_bytes, queued_bytes = queued_bytes, tcp.unacknowledged_bytes(self.raw_socket)
-            if queued_bytes < previous_bytes:  # the kernel is still uploading the command
-                since_ms = clock.monotonic_ms()
-            elif remaining_ms <= 0:
-                waited_for = "the reply" if events == READABLE else "the command to be sent"
-                silent_ms = limit.deadline_ms(since_ms) - since_ms
-                raise limit.timeout_error(
-                    waited_for, self.address, silent_ms, maybe_executed=events == READABLE
-                )
-            elif remaining_ms > interval_ms and clock.monotonic_ms() - since_ms >= REACHABILITY_CHECK_MS:
+            silent_ms = 0 if queued_bytes < previous_bytes else silent_ms + wait_ms
+            wait_ms = limit.next_wait_ms(silent_ms)
+            if wait_ms > 0 and silent_ms >= REACHABILITY_CHECK_MS:
                 self.check_reachable()
-                interval_ms = REACHABILITY_CHECK_MS
+        self.stop_probing()
 
 
 def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
@@ -320,9 +315,11 @@ def _start_tls(
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            interests, wait_ms = {sock.fileno(): READABLE}, limit.remaining_ms()
-            if not (wait_ready(interests, wait_ms) or wait_ready(interests, 0)):
-                raise limit.timeout_error("the TLS handshake", address, wait_ms, maybe_executed=False)
+            silent_ms = 0
+            while not wait_ready({sock.fileno(): READABLE}, wait_ms := limit.next_wait_ms(silent_ms)):
+                if wait_ms <= 0:
+                    raise limit.timeout_error("the TLS handshake", address, silent_ms, maybe_executed=False)
+                silent_ms += wait_ms
     except DeadlineExceededError:  # it is also an OSError
         raise
     except SSLError as exc:
@@ -337,8 +334,7 @@ def _connect(address: Address, address_infos: Sequence[AddressInfo], limit: Time
     silent_ms = 0
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
-            wait_ms = min(limit.silence_ms - silent_ms, limit.end_ms - now_ms)
-            if wait_ms <= 0:
+            if (wait_ms := limit.next_wait_ms(silent_ms)) <= 0:
                 raise limit.timeout_error("a new connection", address, silent_ms, maybe_executed=False)
             if (until_next_ms := dialer.next_attempt_delay_ms(now_ms)) is not None:
                 wait_ms = min(wait_ms, until_next_ms)

@@ -33,8 +33,6 @@ BLACKOUT_S_MAX: Final = 60
 
 REACHABILITY_CHECK_MS: Final = 1_000
 """How long a connection waits for data before each reachability check."""
-UPLOAD_CHECK_MS: Final = 200
-"""The interval between checks of whether the kernel's send queue still drains."""
 RETRANSMISSIONS_MIN: Final = 4
 """On a LAN, retransmission ``n`` is sent ``(2**n - 1) / 5`` seconds after the data, so this one after 3 s."""
 UNREACHABLE_ERRORS: Final = (errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETRESET)

@@ -123,16 +123,20 @@ class RoundTrip:
             except ConnectionLostError as exc:
                 self.error = exc
 
-    def finish(self, limit: TimeLimit, sent_ms: int) -> None:
-        """Read the replies. Then return the connection to its pool, or close it if it has failed."""
+    def finish(self, limit: TimeLimit, silent_ms: int) -> int:
+        """Read the replies. Then return the connection to its pool, or close it if it has failed.
+
+        ``silent_ms`` is the time that the round has waited so far. Returns the additional wait.
+        """
         if self.connection is None:
-            return
-        replies = self.replies
+            return 0
+        replies, before_ms = self.replies, self.connection.silent_ms
         try:
             # Replies that arrived before the connection failed are still valid.
-            self.connection.read_replies(self._binary, replies, _EXPIRED if self.error else limit, sent_ms)
+            self.connection.read_replies(self._binary, replies, _EXPIRED if self.error else limit, silent_ms)
         except ClusterError as exc:
             self.error = self.error or exc
+        waited_ms = self.connection.silent_ms - before_ms
         # A rejected ONCE leaves its transaction open.
         if self.error is not None or (len(replies) > 1 and is_unknown_to_server(replies[-1])):
             self.pool.discard(self.borrowed)
@@ -140,6 +144,7 @@ class RoundTrip:
                 self.pool.drop_idle()
         else:
             self.pool.release(self.borrowed)
+        return waited_ms
 
 
 def run_round_trips(
@@ -162,9 +167,9 @@ def run_round_trips(
                     limit = limit.after_silence(exc._silent_ms) if has_failed else limit
                     trip.error, has_failed = exc, True
             is_sending |= trip.send_some()
-        sent_ms = _send_remaining(trips, limit) if is_sending else clock.monotonic_ms()
+        silent_ms = _send_remaining(trips, limit) if is_sending else 0
         for trip in trips:
-            trip.finish(limit, sent_ms)
+            silent_ms += trip.finish(limit, silent_ms)
     finally:
         for trip in trips:
             if trip.borrowed:  # connecting has failed, or an exception has interrupted the exchange
@@ -178,29 +183,26 @@ def _replay_recv(outcome: bytes | OSError, _socket: object) -> bytes:
 
 
 def _send_remaining(trips: Collection[RoundTrip], limit: TimeLimit) -> int:
-    """Send the rest of the commands, and return the time of the last progress."""
+    """Send the rest of the commands, and return how long all nodes have been silent."""
     by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
-    since_ms, late_count = clock.monotonic_ms(), 0
+    silent_ms = late_count = 0
     while sending := [trip for trip in trips if trip.is_sending]:
         interests = {
             descriptor: READABLE | (WRITABLE if trip.is_sending else 0)
             for descriptor, trip in by_descriptor.items()
             if trip.error is None
         }
-        remaining_ms = limit.deadline_ms(since_ms) - clock.monotonic_ms()
-        ready = wait_ready(interests, min(remaining_ms, REACHABILITY_CHECK_MS))
+        ready = wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms))
         if ready and late_count < RECEIVES_PAST_DEADLINE_MAX:
             for descriptor, events in ready:
                 by_descriptor[descriptor].advance(events)
-            since_ms = clock.monotonic_ms()
-            late_count += since_ms >= limit.end_ms
-        elif remaining_ms > REACHABILITY_CHECK_MS:
-            for trip in sending:
-                trip.check_reachable()
-        elif remaining_ms <= 0:
-            silent_ms = limit.deadline_ms(since_ms) - since_ms
+            silent_ms, late_count = 0, late_count + (clock.monotonic_ms() >= limit.end_ms)
+        elif wait_ms <= 0:
             for trip in sending:
                 trip.error = limit.timeout_error(
                     "the commands to be sent", trip.address, silent_ms, maybe_executed=trip.maybe_executed
                 )
-    return since_ms
+        elif (silent_ms := silent_ms + wait_ms) >= REACHABILITY_CHECK_MS:
+            for trip in sending:
+                trip.check_reachable()
+    return silent_ms

@@ -22,6 +22,7 @@ from pycluster.client.connections import connection, tcp
 from pycluster.client.connections.readiness import wait_ready
 from pycluster.client.errors import DeadlineExceededError, WrongTypeError
 from pycluster.client.patterns.steps.steps import read_request
+from pycluster.client.protocol.request import KeyReads
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
@@ -143,6 +144,29 @@ def test_stalls_while_connecting_and_loading_slots_are_not_silence(
         assert server.connections == 1
 
 
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_stall_that_also_stops_the_nodes_is_not_their_silence(server, stall, monkeypatch, is_batch):
+    def stall_once(interests, timeout_ms):
+        if is_resumed.is_set():
+            return wait_ready(interests, timeout_ms)
+        stall(60)
+        threading.Timer(0.05, is_running.set).start()
+        is_resumed.set()
+        return []
+
+    is_resumed, is_running = threading.Event(), threading.Event()
+    with ScriptedServer(echo) as other:
+        server.slots = other.slots = slots_reply(server.address, other.address)
+        with Cluster(*server.address, timeout_s=600) as client:
+            assert (client.get("bar"), client.get("foo")) == (b"bar", b"foo")
+            server.script = other.script = lambda _: b"+v\r\n" * is_running.wait(60)
+            monkeypatch.setattr(connection, "wait_ready", stall_once)
+            if is_batch:
+                assert client.run_each(KeyReads(["bar", "foo"]), BUDGET) == [b"v", b"v"]
+            else:
+                assert client.run(GET, BUDGET) == b"v"
+
+
 def test_call_that_has_stalled_past_its_timeout_blames_no_node(server, stall):
     def stall_and_remap(address):
         stall(601)
@@ -191,22 +215,25 @@ def test_slot_table_is_refreshed_although_the_pool_is_exhausted(server):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the size of the send queue")
-def test_upload_from_the_kernels_send_queue_is_progress(server, stall, monkeypatch):
+def test_upload_from_the_kernels_send_queue_is_progress(server, monkeypatch):
     def drain_slowly(_sock):
-        stall(6)
         if not (queued := next(sizes, 0)):
             server.push(b"+v\r\n")
+            is_answered.set()
         return queued
 
     left, right = socket.socketpair()
     with left, right:
         left.send(b"unread")
         assert tcp.unacknowledged_bytes(left) > 0
-    sizes = iter([2, 1])
+    sizes, is_answered = iter(range(9, 0, -1)), threading.Event()
     with Cluster(*server.address, timeout_s=600) as client:
         server.script = reply_sequence(b"")
         monkeypatch.setattr(tcp, "unacknowledged_bytes", drain_slowly)
-        assert client.run(GET, BUDGET) == b"v"
+        monkeypatch.setattr(
+            connection, "wait_ready", lambda ready, _: wait_ready(ready, 60_000 * is_answered.is_set())
+        )
+        assert client.run(GET, RetryBudget(500, 0)) == b"v"
 
 
 @pytest.mark.parametrize("is_pipelined", [False, True])
