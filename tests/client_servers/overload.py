@@ -174,7 +174,7 @@ def pycluster_apis(host: str, port: int, is_async: bool) -> list[Api]:
             get_many=client.mget,
             set=client.set,
             delete=client.delete,
-            lock=lambda name: client.lock(name, timeout=TIMEOUT_S, blocking_timeout=TIMEOUT_S),
+            lock=lambda name: client.lock(name, timeout=TIMEOUT_S, blocking_timeout=TIMEOUT_S, sleep=0.01),
             is_breaker_open=lambda: client.breaker.is_open,
         ),
         Api(
