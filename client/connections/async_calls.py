@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.connections.channel import Channel
 from pycluster.client.errors import ClusterError
+from pycluster.client.protocol.fan_out import FanOut
 from pycluster.client.protocol.resp import INCOMPLETE
 
 
@@ -63,11 +63,10 @@ class PipelinedCall(Call):
         positions: The positions of the commands among those of a first attempt.
         replies: The replies received so far.
         error: The reason why some replies are missing. Set by the executor.
-        check_retry_safe: Decides :meth:`is_retry_safe`, which is rarely needed and slow for many commands.
+        fan_out: The commands that ``positions`` refers to, if they decide :meth:`is_retry_safe`.
     """
 
     error: ClusterError | None = None
-    check_retry_safe: Callable[[], bool] | None = None
 
     def __init__(
         self,
@@ -81,6 +80,7 @@ class PipelinedCall(Call):
         self.progress_ms, self.end_ms, self.limit_ms = timer.progress_ms, timer.end_ms, timer.limit_ms
         self.spent_ms, self.is_fail_fast = timer.spent_ms, timer.is_fail_fast
         self.positions, self.repeatable = positions or [], False
+        self.fan_out: FanOut | None = None
         self.replies: list[Any] = []
 
     @property
@@ -91,4 +91,4 @@ class PipelinedCall(Call):
         return self.replies if connection.next_replies(self.binary_flags, self.replies) else INCOMPLETE
 
     def is_retry_safe(self) -> bool:
-        return self.repeatable or (self.check_retry_safe is not None and self.check_retry_safe())
+        return self.repeatable or (self.fan_out is not None and self.fan_out.is_retry_safe(self.positions))

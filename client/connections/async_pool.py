@@ -51,6 +51,10 @@ class AsyncConnectionPool:
         self._closed = False
         self._broken = False  # a connection has failed since the last connect
 
+    def has_free(self) -> bool:
+        """Return whether :meth:`acquire` would not have to queue."""
+        return self._entries.has_free()
+
     async def acquire(self, borrowed: AsyncBorrowed, timer: CallTimer) -> AsyncConnection:
         """Check out a connection for exclusive use.
 

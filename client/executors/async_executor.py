@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from functools import partial
 from typing import Any, Final
 
 import anyio
@@ -15,6 +14,7 @@ from pycluster.client.connections.async_calls import Call, PipelinedCall
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_pool import AsyncConnectionPool
 from pycluster.client.connections.async_timer import CallTimer
+from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX
 from pycluster.client.errors import ClosedError, ClusterError, ResponseError
 from pycluster.client.executors.async_exchange import run_calls
 from pycluster.client.executors.async_loops import ConnectionsByLoop
@@ -96,7 +96,8 @@ class AsyncExecutor:
                 return await self._call_in_rounds(request, timeout_ms, retries_max)
             if (session := tokens.acquire()) is not None:
                 payload = session.wrap(payload, session.acknowledged)
-                limit_ms = attempt_deadline_ms(0, timeout_ms, block_ms=block_ms, payload_bytes=len(payload))
+                if shared is None or len(payload) > PAYLOAD_BYTES_MAX:  # else the connection retries early
+                    limit_ms = attempt_deadline_ms(0, limit_ms, block_ms=block_ms, payload_bytes=len(payload))
         try:
             address, error, charged_ms = router.address_for_request(request), None, 0
             if address is not None and address not in router.refresh.unresponsive:
@@ -160,13 +161,15 @@ class AsyncExecutor:
         if not router.slots.loaded:
             await self._slots.load(timer)
         failed: list[NodeAttempt] = []
-        if shares := plan_small_chunk(router, requests):
+        # A write usually comes last, where the plan would find it only after encoding the other requests.
+        ends_with_write = type(requests) is list and requests[-1].access is WRITE
+        if not ends_with_write and (shares := plan_small_chunk(router, requests)):
             replies: list[Any] = [None] * len(requests)
             calls = []
             for address, (payload, flags, positions) in shares.items():
                 calls.append(call := PipelinedCall(address, payload, flags, timer, positions))
                 call.repeatable = True
-            if not (failed := await self._send_calls(calls, replies, timer)):
+            if not (failed := await self._send_calls(calls, replies, timer, [])):
                 return replies
         fan_out = FanOut.from_chunk(requests, options.decode_responses, router.reads_from_replicas)
         session = None if failed else add_tokens(fan_out, options)
@@ -185,29 +188,27 @@ class AsyncExecutor:
             if session is not None:
                 options.tokens.release(session)
 
-    async def _send_all(self, fan_out: FanOut, timer: CallTimer) -> list[NodeAttempt]:
+    def _send_all(self, fan_out: FanOut, timer: CallTimer) -> Awaitable[list[NodeAttempt]]:
         """Store the replies in ``fan_out``, and return the attempts in which any command failed."""
-        calls, unsent, limit_ms = [], [], fan_out_deadline_ms(fan_out, 0, timer.limit_ms)
+        options, calls, unsent = self.options, [], []
         for address, positions in self.router.group_by_node(fan_out).items():
             if address is None or address in self.router.refresh.unresponsive:
                 unsent.append(NodeAttempt(None, positions, [], None))
                 continue
             payload, flags = fan_out.commands.join(positions), fan_out.binary_flags(positions)
             calls.append(call := PipelinedCall(address, payload, flags, timer, positions))
-            call.limit_ms, call.repeatable = limit_ms, self.options.retry_lost_writes
-            call.check_retry_safe = partial(fan_out.is_retry_safe, positions)
-        return await self._send_calls(calls, fan_out.replies, timer) + unsent
+            call.repeatable, call.fan_out = options.retry_lost_writes, fan_out
+            if timer.limit_ms > options.timeout_ms or len(payload) > PAYLOAD_BYTES_MAX:  # not multiplexed
+                call.limit_ms = fan_out_deadline_ms(fan_out, 0, timer.limit_ms)
+        return self._send_calls(calls, fan_out.replies, timer, unsent)
 
     async def _send_calls(
-        self, calls: list[PipelinedCall], replies: list[Any], timer: CallTimer
+        self, calls: list[PipelinedCall], replies: list[Any], timer: CallTimer, failed: list[NodeAttempt]
     ) -> list[NodeAttempt]:
-        """Make the first attempt of several commands. Store their replies, and return the failures."""
-        connections = self._loops.current()
-        shared = (
-            connections.multiplexers if len(replies) <= SMALL_FAN_OUT_MAX else connections.batch_multiplexers
-        )
+        """Make the first attempt of several commands. Store their replies, and extend ``failed``."""
+        connections, is_small = self._loops.current(), len(replies) <= SMALL_FAN_OUT_MAX
+        shared = connections.multiplexers if is_small else connections.batch_multiplexers
         await run_calls(calls, connections, shared if timer.limit_ms <= self.options.timeout_ms else None)
-        failed = []
         for call in calls:
             if not accelerator.store_results(replies, call.positions, call.replies):
                 failed.append(NodeAttempt(call.address, call.positions, call.replies, call.error))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_calls import Call
+from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.connections.dialing import TIMED_OUT
 from pycluster.client.errors import (
@@ -86,7 +87,11 @@ class AsyncSlotLoader:
         query.address = address
         query.limit_ms = self._router.query_deadline_ms(now_ms, now_ms + max(1, limit_ms)) - now_ms
         try:
-            return await connections.request(query, None)
+            if connections.pool_of(address).has_free():
+                return await connections.request(query, None)
+            # The callers that occupy the pool may be waiting for this very refresh.
+            with closing(await AsyncConnection.open(address, self._router.options, query)) as temporary:
+                return await temporary.request(query)
         except ClosedError:
             raise
         except ClusterError as exc:

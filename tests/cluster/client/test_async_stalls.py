@@ -16,6 +16,7 @@ from pycluster.client import AsyncCluster, ClusterError
 from pycluster.client.connections import async_timer
 from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.errors import DeadlineExceededError
+from pycluster.client.executors.async_executor import FAILED_ROUNDS_MIN
 from pycluster.client.patterns.steps.steps import read_request
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.client.routing.outages import assess_failure
@@ -134,6 +135,23 @@ def test_silent_nodes_open_the_breaker_for_all_waiting_tasks(run, state: str) ->
         run(main)
 
 
+def test_failed_rounds_use_up_the_limit_in_a_busy_event_loop(run) -> None:
+    async def lag() -> None:
+        while True:
+            time.sleep(0.06)  # noqa: ASYNC251
+            await anyio.lowlevel.checkpoint()
+
+    async def main() -> None:
+        async with AsyncCluster(*server.address) as client, anyio.create_task_group() as group:
+            group.start_soon(lag)
+            assert assess_failure(await get(client, "k", RetryBudget(200, 16))).opens_breaker
+            assert len(server.received) <= 1 + FAILED_ROUNDS_MIN
+            group.cancel_scope.cancel()
+
+    with ScriptedServer(reply_sequence(b"-CLUSTERDOWN The cluster is down\r\n")) as server:
+        run(main)
+
+
 def test_pool_wait_is_local_and_ends_when_the_breaker_opens(run) -> None:
     async def expect_outage(client: AsyncCluster[bytes]) -> None:
         assert assess_failure(await get(client, LARGE_KEY, RetryBudget(1, 16))).opens_breaker
@@ -150,6 +168,17 @@ def test_pool_wait_is_local_and_ends_when_the_breaker_opens(run) -> None:
                     group.start_soon(expect_outage, client)
                     await anyio.wait_all_tasks_blocked()
                     client.breaker.trip("k")
+
+    with ScriptedServer(reply_sequence(b"+OK\r\n")) as server:
+        run(main)
+
+
+def test_slot_table_refresh_does_not_wait_for_an_exhausted_pool(run) -> None:
+    async def main() -> None:
+        async with AsyncCluster(*server.address, pool_size_max=1) as client, client.pipeline(True) as holder:
+            await holder.watch("k")
+            await client._executor.reload_slots()
+            assert server.slots_queries == 2
 
     with ScriptedServer(reply_sequence(b"+OK\r\n")) as server:
         run(main)
