@@ -109,7 +109,7 @@ EQUAL = {
         "server.lock('site:1:job', 1000).acquire(), (l := c.lock('job')).locked(), l.acquire(blocking=False)",
     ],
 }
-DOCUMENTED = {
+DOCUMENTED: dict[str, object] = {
     "c.set_many({'k': 1})": [],
     "c.delete_many([])": None,
     "list(c.iter_keys('*', 1, None, 1))": "error",
