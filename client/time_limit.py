@@ -19,7 +19,7 @@ from pycluster.runtime import clock
 
 SHORT_WAIT_MS: Final = 200
 LONG_WAIT_MS: Final = 1_000
-"""The length of each wait once a node has been silent for this long."""
+"""The length of each wait while a command may still block on the server for this long."""
 
 
 @attrs.define(eq=False)
@@ -30,7 +30,7 @@ class TimeLimit:
         start_ms: The start of the call, plus the time that failing nodes have already used up.
         silence_ms: How long a node may be silent.
         end_ms: The time at which the call's timeout expires.
-        is_fail_fast: Whether the caller has a fallback, and stops waiting when the circuit breaker opens.
+        is_fail_fast: Whether the caller has a fallback, and so leaves a queue during an outage.
         block_ms: The part of ``silence_ms`` for which the commands themselves may block.
     """
 
@@ -47,9 +47,10 @@ class TimeLimit:
         return cls(now_ms, max(1, end_ms - now_ms), end_ms)
 
     @classmethod
-    def within(cls, timeout_ms: int) -> TimeLimit:
+    def within(cls, timeout_ms: int, block_ms: int = 0) -> TimeLimit:
         """Like :meth:`until`, with a timeout."""
-        return cls.until(clock.monotonic_ms() + timeout_ms)
+        now_ms = clock.monotonic_ms()
+        return cls(now_ms, max(1, timeout_ms), now_ms + timeout_ms, block_ms=block_ms)
 
     def deadline_ms(self, since_ms: int) -> int:
         """Return when to stop waiting for a node that has been silent since ``since_ms``."""
@@ -60,7 +61,7 @@ class TimeLimit:
 
         Add the result to the silence if nothing arrives. If it is not positive, check the socket a last time.
         """
-        wait_ms = SHORT_WAIT_MS if silent_ms < LONG_WAIT_MS else LONG_WAIT_MS
+        wait_ms = LONG_WAIT_MS if self.block_ms - silent_ms >= LONG_WAIT_MS else SHORT_WAIT_MS
         return min(wait_ms, self.silence_ms - silent_ms, self.end_ms - clock.monotonic_ms())
 
     def for_step(self, silence_ms: int, block_ms: int = 0) -> TimeLimit:

@@ -18,6 +18,7 @@ from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import resolve_numeric
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, unacknowledged_bytes
 from pycluster.client.errors import (
     ClusterError,
@@ -212,7 +213,9 @@ class AsyncConnection(Channel):
             self.abort()  # the server would read the next command as part of this one
             raise
 
-    async def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
+    async def call_many(
+        self, commands: Sequence[Sequence[Argument]], timeout_ms: int, silence: PoolSilence | None = None
+    ) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
         Raises the same errors as :meth:`request`. Any exception, including a cancellation, aborts the
@@ -220,6 +223,7 @@ class AsyncConnection(Channel):
         """
         payload = b"".join(map(pack, commands))
         call = PipelinedCall(self.address, payload, bytes(len(commands)), CallTimer.after(timeout_ms))
+        call.pool_silence = silence
         try:
             await self.request(call)
         except BaseException:

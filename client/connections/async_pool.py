@@ -12,9 +12,10 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_spares import SpareConnections
-from pycluster.client.connections.async_timer import STEP_MS_MAX, CallTimer
+from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.connections.entries import PoolEntries, PoolEntry
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import (
     FREE_CONNECTION,
     ClusterError,
@@ -24,6 +25,7 @@ from pycluster.client.errors import (
 from pycluster.client.events import Reconnected
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.router import Router
+from pycluster.client.time_limit import SHORT_WAIT_MS
 from pycluster.runtime.clock import monotonic_ms
 
 AsyncBorrowed = list[PoolEntry[AsyncConnection]]
@@ -39,10 +41,14 @@ class _Waiter:
 
 
 class AsyncConnectionPool:
-    """A LIFO pool of at most ``pool_size_max`` connections. Use it from one event loop only."""
+    """A LIFO pool of at most ``pool_size_max`` connections. Use it from one event loop only.
+
+    Attributes:
+        silence: The node's silence, as the holders of the connections have measured it.
+    """
 
     def __init__(self, address: Address, router: Router, spares: SpareConnections) -> None:
-        self.address = address
+        self.address, self.silence = address, PoolSilence()
         self._router, self._options, self._spares = router, router.options, spares
         self._waiters: deque[_Waiter] = deque()
         self._entries: PoolEntries[AsyncConnection] = PoolEntries(
@@ -87,34 +93,42 @@ class AsyncConnectionPool:
         return connection
 
     async def call_many(
-        self, borrowed: AsyncBorrowed, commands: Sequence[Sequence[Argument]], timeout_ms: int | None = None
+        self,
+        borrowed: AsyncBorrowed,
+        commands: Sequence[Sequence[Argument]],
+        timeout_ms: int | None = None,
+        block_ms: int = 0,
     ) -> list[Any]:
         """Pipeline ``commands`` and return their replies, including error replies.
 
         Uses the connection in ``borrowed``, or acquires a connection if there is none. The connection stays
-        in ``borrowed``. ``timeout_ms`` defaults to the command timeout.
+        in ``borrowed``. ``timeout_ms`` defaults to the command timeout. The commands may block on the
+        server for ``block_ms``.
 
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.call_many`.
         """
         timer = CallTimer.after(timeout_ms or self._options.timeout_ms)
+        timer.pool_silence = None if block_ms else self.silence
         connection = borrowed[0].connection if borrowed else await self.acquire(borrowed, timer)
         assert connection is not None
-        return await connection.call_many(commands, timer.end_ms - monotonic_ms())
+        return await connection.call_many(commands, timer.end_ms - monotonic_ms(), timer.pool_silence)
 
     async def _wait(self, borrowed: AsyncBorrowed, timer: CallTimer) -> None:
         """Wait for a free entry. Waiters are served in FIFO order."""
         waiter = _Waiter(borrowed)
         # A caller that arrives during an outage is the probe, and must get its turn.
-        yields_to_breaker = timer.is_fail_fast and not self._router.has_outage(self.address)
+        is_probe, earlier_silence_ms = self._router.has_outage(self.address), self.silence.total_ms
         self._waiters.append(waiter)
         try:
             while not waiter.served.is_set():
-                with anyio.move_on_after(min(timer.end_ms - monotonic_ms(), STEP_MS_MAX) / 1_000):
+                with anyio.move_on_after(min(timer.end_ms - monotonic_ms(), SHORT_WAIT_MS) / 1_000):
                     await waiter.served.wait()
-                if yields_to_breaker and self._router.has_outage(self.address):
+                is_silent = self.silence.since(earlier_silence_ms) >= timer.limit_ms
+                has_outage = not is_probe and self._router.has_outage(self.address)
+                if timer.is_fail_fast and (is_silent or has_outage):
                     timer.charge(timer.limit_ms)  # so that it is not retried
-                    raise ConnectionFailedError(self.address, "the circuit breaker has opened")
+                    raise ConnectionFailedError(self.address, "the node is unavailable")
                 if monotonic_ms() >= timer.end_ms:
                     raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
         except ClusterError:

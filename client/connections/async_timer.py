@@ -13,6 +13,7 @@ from typing import Final
 import anyio
 
 from pycluster.client.address import Address
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.runtime.clock import monotonic_ms
 
@@ -29,7 +30,8 @@ class CallTimer:
         silent_ms: The silence that has been counted since ``progress_ms``.
         spent_ms: The earlier silences and the backoff delays of the call.
         waited_ms: The length of all steps, including those that ended with progress.
-        is_fail_fast: Whether the caller has a fallback, and so gives up once the circuit breaker opens.
+        is_fail_fast: Whether the caller has a fallback, and so leaves a queue during an outage.
+        pool_silence: Reports the steps to the callers that are queued for the same pool.
     """
 
     # Class-level defaults keep construction cheap.
@@ -37,6 +39,7 @@ class CallTimer:
     spent_ms = 0
     waited_ms = 0
     is_fail_fast = False
+    pool_silence: PoolSilence | None = None
 
     def __init__(self, now_ms: int, end_ms: int, limit_ms: int) -> None:
         self.progress_ms, self.end_ms, self.limit_ms = now_ms, end_ms, limit_ms
@@ -118,3 +121,8 @@ class CallTimer:
             self.record_progress(now_ms)
         else:
             self.count_silence(start_ms, end_ms)
+        if self.pool_silence is not None:
+            if self.silent_ms:
+                self.pool_silence.count(max(start_ms, self.progress_ms), end_ms)
+            else:
+                self.pool_silence.record_progress()

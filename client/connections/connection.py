@@ -15,6 +15,7 @@ from pycluster.client.connections.dialing import TIMED_OUT, AddressInfo, Dialer,
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
 from pycluster.client.errors import (
     ClusterError,
@@ -57,13 +58,16 @@ class Connection(Channel):
         raw_io: What the accelerator needs to send and receive: the descriptor, the parser's ``has_data`` and
             the TLS socket, if any. None unless the socket is open and in blocking mode.
         silent_ms: The total length of all waits that have found no data.
+        pool_silence: Reports those waits to the callers that are queued for the connection's pool.
     """
 
-    __slots__ = ("_blocking_recv", "raw_io", "silent_ms")
+    __slots__ = ("_blocking_recv", "pool_silence", "raw_io", "silent_ms")
 
-    def __init__(self, sock: socket.socket, address: Address, options: ClientOptions) -> None:
+    def __init__(
+        self, sock: socket.socket, address: Address, options: ClientOptions, silence: PoolSilence
+    ) -> None:
         super().__init__(sock, address, options)
-        self.silent_ms = 0
+        self.silent_ms, self.pool_silence = 0, silence
         # gevent sockets ignore SO_RCVTIMEO and would block forever.
         recv = (
             accelerator.load_blocking_recv() if CAN_MIX_BLOCKING_CALLS and not is_gevent_patched() else None
@@ -80,10 +84,12 @@ class Connection(Channel):
     @classmethod
     def open(cls, address: Address, options: ClientOptions, *, deadline_ms: int) -> Connection:
         """Like :meth:`open_within`, with a deadline."""
-        return cls.open_within(address, options, TimeLimit.until(deadline_ms))
+        return cls.open_within(address, options, TimeLimit.until(deadline_ms), PoolSilence())
 
     @classmethod
-    def open_within(cls, address: Address, options: ClientOptions, limit: TimeLimit) -> Connection:
+    def open_within(
+        cls, address: Address, options: ClientOptions, limit: TimeLimit, silence: PoolSilence
+    ) -> Connection:
         """Connect and perform the handshake.
 
         Each round trip may take the connect timeout, but at most half of the limit, so that a silent host
@@ -97,12 +103,13 @@ class Connection(Channel):
         """
         limit = limit.for_step(min(options.connect_timeout_ms, limit.silence_ms // 2))
         try:
-            if unix_connection := cls._open_unix(address, options, limit):
+            if unix_connection := cls._open_unix(address, options, limit, silence):
                 return unix_connection
             dialed = options.dial_address(address)
             address_infos = resolve_numeric(dialed) or resolve(dialed, options.latency)
             start_ms = clock.monotonic_ms()
-            connection = cls._from_socket(_connect(dialed, address_infos, limit), address, options, limit)
+            sock = _connect(dialed, address_infos, limit, silence)
+            connection = cls._from_socket(sock, address, options, limit, silence)
             connection._record_setup(options, start_ms)
         except DeadlineExceededError as exc:
             exc.maybe_executed = False
@@ -113,7 +120,7 @@ class Connection(Channel):
             raise error from exc
         # The handshake may have just revealed the node's Unix socket.
         try:
-            unix_connection = cls._open_unix(address, options, limit)
+            unix_connection = cls._open_unix(address, options, limit, silence)
         except DeadlineExceededError:
             return connection
         if unix_connection is not None:
@@ -121,7 +128,9 @@ class Connection(Channel):
         return unix_connection or connection
 
     @classmethod
-    def _open_unix(cls, address: Address, options: ClientOptions, limit: TimeLimit) -> Connection | None:
+    def _open_unix(
+        cls, address: Address, options: ClientOptions, limit: TimeLimit, silence: PoolSilence
+    ) -> Connection | None:
         """Connect over the node's Unix socket. Return None if no working Unix socket is known.
 
         Raises DeadlineExceededError.
@@ -131,7 +140,7 @@ class Connection(Channel):
         if sock is None:
             return None
         try:
-            connection = cls._from_socket(sock, address, options, limit)
+            connection = cls._from_socket(sock, address, options, limit, silence)
         except ClusterError as exc:
             if not is_local_timeout(exc):
                 options.known_sockets.forget(address)
@@ -143,13 +152,18 @@ class Connection(Channel):
 
     @classmethod
     def _from_socket(
-        cls, sock: socket.socket, address: Address, options: ClientOptions, limit: TimeLimit
+        cls,
+        sock: socket.socket,
+        address: Address,
+        options: ClientOptions,
+        limit: TimeLimit,
+        silence: PoolSilence,
     ) -> Connection:
         """Perform the handshake on a connected socket. Close the socket on failure."""
         try:
             if options.ssl_context is not None:
-                sock = _start_tls(sock, address, options.ssl_context, limit)
-            connection = cls(sock, address, options)
+                sock = _start_tls(sock, address, options.ssl_context, limit, silence)
+            connection = cls(sock, address, options, silence)
             connection._handshake(options, limit)
         except ConnectionLostError as exc:
             sock.close()
@@ -240,7 +254,8 @@ class Connection(Channel):
 
     def read_push(self, timeout_s: float) -> list[Any] | None:
         """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
-        limit, late_count = TimeLimit.within(round(timeout_s * 1_000)), 0
+        timeout_ms = round(timeout_s * 1_000)
+        limit, late_count = TimeLimit.within(timeout_ms, block_ms=timeout_ms), 0
         try:
             while (message := self.next_push()) is None:
                 late_count = self._receive_more(limit, 0, late_count)
@@ -285,7 +300,9 @@ class Connection(Channel):
         """
         interests, queued_bytes = {self.fileno(): events}, 0
         wait_ms = limit.next_wait_ms(silent_ms)
-        while not wait_ready(interests, wait_ms):
+        while not _wait_for_node(
+            interests, wait_ms, self.pool_silence if silent_ms >= limit.block_ms else None
+        ):
             if wait_ms <= 0:
                 is_sent = events == READABLE
                 waited_for = "the reply" if is_sent else "the command to be sent"
@@ -293,11 +310,25 @@ class Connection(Channel):
             self.silent_ms += wait_ms
             # While the kernel's send queue shrinks, the node is still receiving the command.
             previous_bytes, queued_bytes = queued_bytes, tcp.unacknowledged_bytes(self.raw_socket)
-            silent_ms = 0 if queued_bytes < previous_bytes else silent_ms + wait_ms
+            silent_ms += wait_ms
+            if queued_bytes < previous_bytes:
+                silent_ms = 0
+                self.pool_silence.record_progress()
             wait_ms = limit.next_wait_ms(silent_ms)
             if wait_ms > 0 and silent_ms >= REACHABILITY_CHECK_MS:
                 self.check_reachable()
+        self.pool_silence.record_progress()
         self.stop_probing()
+
+
+def _wait_for_node(interests: dict[int, int], wait_ms: int, silence: PoolSilence | None) -> bool:
+    """Return whether a socket becomes ready within ``wait_ms``. If none does, add the wait to ``silence``."""
+    start_ms = clock.monotonic_ms()
+    if wait_ready(interests, wait_ms):
+        return True
+    if silence is not None:
+        silence.count(start_ms, start_ms + wait_ms)
+    return False
 
 
 def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
@@ -306,7 +337,7 @@ def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
 
 
 def _start_tls(
-    sock: socket.socket, address: Address, context: ssl.SSLContext, limit: TimeLimit
+    sock: socket.socket, address: Address, context: ssl.SSLContext, limit: TimeLimit, silence: PoolSilence
 ) -> socket.socket:
     """Perform the TLS handshake. Raises TlsError, ConnectionFailedError or DeadlineExceededError."""
     with defer_forks():  # lazy: OpenSSL is slow to load
@@ -316,7 +347,9 @@ def _start_tls(
     try:
         while not tls.do_handshake():
             silent_ms = 0
-            while not wait_ready({sock.fileno(): READABLE}, wait_ms := limit.next_wait_ms(silent_ms)):
+            while not _wait_for_node(
+                {sock.fileno(): READABLE}, wait_ms := limit.next_wait_ms(silent_ms), silence
+            ):
                 if wait_ms <= 0:
                     raise limit.timeout_error("the TLS handshake", address, silent_ms, maybe_executed=False)
                 silent_ms += wait_ms
@@ -329,7 +362,9 @@ def _start_tls(
     return cast(socket.socket, tls)
 
 
-def _connect(address: Address, address_infos: Sequence[AddressInfo], limit: TimeLimit) -> socket.socket:
+def _connect(
+    address: Address, address_infos: Sequence[AddressInfo], limit: TimeLimit, silence: PoolSilence
+) -> socket.socket:
     """Return a connected socket. Raises ConnectionFailedError or DeadlineExceededError."""
     silent_ms = 0
     with Dialer(address, address_infos) as dialer:
@@ -338,6 +373,6 @@ def _connect(address: Address, address_infos: Sequence[AddressInfo], limit: Time
                 raise limit.timeout_error("a new connection", address, silent_ms, maybe_executed=False)
             if (until_next_ms := dialer.next_attempt_delay_ms(now_ms)) is not None:
                 wait_ms = min(wait_ms, until_next_ms)
-            if not wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms):
+            if not _wait_for_node(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms, silence):
                 silent_ms += wait_ms
         return sock

@@ -9,6 +9,7 @@ from pycluster.client.address import Address
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.entries import PoolEntry
 from pycluster.client.connections.fair_entries import FairEntries
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import FREE_CONNECTION, ConnectionFailedError, DeadlineExceededError
 from pycluster.client.events import Reconnected
 from pycluster.client.options import ClientOptions
@@ -36,6 +37,7 @@ class ConnectionPool:
         return_entry: ``PoolEntries.put``. Call :meth:`notify_returned` next if there are ``waiters`` or the
             pool is ``closed``.
         waiters: ``FairEntries.waiters``.
+        silence: The node's silence, as the holders of the connections have measured it.
         closed: Whether :meth:`close` has been called.
     """
 
@@ -47,6 +49,7 @@ class ConnectionPool:
         self._broken = False  # a connection has failed since the last connect
         self.take_entry, self.return_entry = self._entries.take, self._entries.put
         self.waiters = self._entries.waiters
+        self.silence = PoolSilence()
         self.closed = False
 
     def acquire(self, borrowed: Borrowed, now_ms: int, limit: TimeLimit) -> Connection:
@@ -56,7 +59,7 @@ class ConnectionPool:
         :meth:`discard`.
 
         Raises:
-            DeadlineExceededError: the call has ended, or its circuit breaker has opened.
+            DeadlineExceededError: the call has ended, or it fails fast and the node is unavailable.
             ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`Connection.open`.
         """
@@ -72,7 +75,9 @@ class ConnectionPool:
         ):
             self._broken |= connection is not None
             entry.close()
-            connection = entry.connection = Connection.open_within(self.address, self._options, limit)
+            connection = entry.connection = Connection.open_within(
+                self.address, self._options, limit, self.silence
+            )
             if self._broken:
                 self._broken = False
                 self._options.tell(Reconnected(self.address))
@@ -81,10 +86,11 @@ class ConnectionPool:
 
     def _wait(self, borrowed: Borrowed, limit: TimeLimit) -> None:
         # A caller that arrives while the breaker is open is a probe, which must reach the node.
-        fails_fast = limit.is_fail_fast and not self._has_outage(self.address)
+        is_probe, earlier_silence_ms = self._has_outage(self.address), self.silence.total_ms
 
         def is_down() -> bool:
-            return fails_fast and self._has_outage(self.address)
+            is_silent = self.silence.since(earlier_silence_ms) >= limit.silence_ms
+            return limit.is_fail_fast and (is_silent or (not is_probe and self._has_outage(self.address)))
 
         is_served = self._entries.acquire(borrowed, limit.end_ms, lambda: self.closed or is_down())
         if is_down():
@@ -100,22 +106,28 @@ class ConnectionPool:
 
     def notify_returned(self) -> None:
         """Serve the waiting threads, and close the idle connections if the pool is closed."""
+        self.silence.record_progress()
         self._entries.notify_free()
         if self.closed:
             self._entries.close_idle_connections()
 
     def call_many(
-        self, borrowed: Borrowed, commands: Sequence[Sequence[Argument]], timeout_ms: int | None = None
+        self,
+        borrowed: Borrowed,
+        commands: Sequence[Sequence[Argument]],
+        timeout_ms: int | None = None,
+        block_ms: int = 0,
     ) -> list[Any]:
         """Pipeline ``commands`` and return their replies, including error replies.
 
         Uses the connection in ``borrowed``, or acquires a connection if there is none. The connection stays
-        in ``borrowed``. ``timeout_ms`` defaults to the command timeout.
+        in ``borrowed``. ``timeout_ms`` defaults to the command timeout. The commands may block on the
+        server for ``block_ms``.
 
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`Connection.call_many`.
         """
-        limit = TimeLimit.within(timeout_ms or self._options.timeout_ms)
+        limit = TimeLimit.within(timeout_ms or self._options.timeout_ms, block_ms)
         if not borrowed:
             self.acquire(borrowed, limit.start_ms, limit)
         connection = borrowed[0].connection

@@ -82,6 +82,7 @@ class AsyncConnections:
         pool = self.pool_of(call.address, is_blocking=call.is_blocking)
         borrowed: AsyncBorrowed = []
         try:
+            call.pool_silence = None if call.is_blocking else pool.silence
             connection = await pool.acquire(borrowed, call)
             reply = await connection.request(call)
             # A rejected ONCE leaves its transaction open.
@@ -89,6 +90,7 @@ class AsyncConnections:
                 pool.release(borrowed)
             return reply
         finally:
+            call.pool_silence = None  # a query for the slot table continues with another node
             pool.discard(borrowed)
 
     def pool_of(self, address: Address, *, is_blocking: bool = False) -> AsyncConnectionPool:

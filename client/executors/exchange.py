@@ -110,6 +110,7 @@ class RoundTrip:
 
     def advance(self, events: int) -> None:
         """Handle the ``events`` that ``wait_ready`` reported."""
+        self.pool.silence.record_progress()
         if events & ~WRITABLE and self.error is None:
             self._receive()
         if events & WRITABLE:
@@ -192,7 +193,8 @@ def _send_remaining(trips: Collection[RoundTrip], limit: TimeLimit) -> int:
             for descriptor, trip in by_descriptor.items()
             if trip.error is None
         }
-        ready = wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms))
+        start_ms, wait_ms = clock.monotonic_ms(), limit.next_wait_ms(silent_ms)
+        ready = wait_ready(interests, wait_ms)
         if ready and late_count < RECEIVES_PAST_DEADLINE_MAX:
             for descriptor, events in ready:
                 by_descriptor[descriptor].advance(events)
@@ -202,7 +204,11 @@ def _send_remaining(trips: Collection[RoundTrip], limit: TimeLimit) -> int:
                 trip.error = limit.timeout_error(
                     "the commands to be sent", trip.address, silent_ms, maybe_executed=trip.maybe_executed
                 )
-        elif (silent_ms := silent_ms + wait_ms) >= REACHABILITY_CHECK_MS:
+        else:
+            silent_ms += wait_ms
             for trip in sending:
-                trip.check_reachable()
+                if silent_ms > limit.block_ms:
+                    trip.pool.silence.count(start_ms, start_ms + wait_ms)
+                if silent_ms >= REACHABILITY_CHECK_MS:
+                    trip.check_reachable()
     return silent_ms

@@ -33,10 +33,13 @@ class SlotLoader:
         router = self._router
         if self._transport.closed:
             raise ClosedError("the client is closed")
-        fails_fast = limit.is_fail_fast and not router.has_outage(None)
+        is_probe, pools = router.has_outage(None), self._transport.pools
+        earlier_ms = {pool: pool.silence.total_ms for pool in pools.copy().values()}
 
         def is_down() -> bool:
-            return fails_fast and router.has_outage(None)
+            silences_ms = [pool.silence.since(earlier_ms.get(pool, 0)) for pool in pools.copy().values()]
+            is_silent = sum(silences_ms) >= limit.silence_ms
+            return limit.is_fail_fast and (is_silent or (not is_probe and router.has_outage(None)))
 
         borrowed: Borrowed = []
         try:

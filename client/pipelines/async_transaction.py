@@ -108,7 +108,9 @@ class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
                     pool.discard(self._borrowed)
                 pool = self._pool = self._executor.pool_of(exchange.node)
             with self._executor.observe(exchange.commands[-1]) as errors:
-                replies = await pool.call_many(self._borrowed, exchange.commands, exchange.timeout_ms)
+                replies = await pool.call_many(
+                    self._borrowed, exchange.commands, exchange.timeout_ms, exchange.block_ms
+                )
                 errors += [reply for reply in replies if isinstance(reply, Exception)]
             if is_unknown_to_server(replies[-1]):  # a rejected ONCE leaves its transaction open
                 self.reset()

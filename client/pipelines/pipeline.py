@@ -35,14 +35,21 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
     def __init__(self, executor: Executor, *, raise_on_error: bool) -> None:
         self._executor = executor
         self._raise_on_error = raise_on_error
-        self._queue = CommandQueue(executor.options.pipeline_depth_max, self)
+        self._queue: CommandQueue | None = None
         self.scripts = executor.router.scripts
         self._unresolved: list[tuple[int, tuple[Argument, ...]]] = []
 
     def run(self, operation: Operation[R]) -> Queued[R]:
         """Queue an operation. Raises PipelineFullError."""
-        add = self._queue.add  # CPython optimises this lookup of a slot, but not one inside a method call
+        queue = self._open_queue() if self._queue is None else self._queue
+        add = queue.add  # CPython optimises this lookup of a slot, but not one inside a method call
         return add(operation)
+
+    def _open_queue(self) -> CommandQueue:
+        """Return the queue. It exists only while it is needed, because it forms a cycle with the pipeline."""
+        if self._queue is None:
+            self._queue = CommandQueue(self._executor.options.pipeline_depth_max, self)
+        return self._queue
 
     def queue(self, *args: Argument) -> Queued[Any]:
         """Queue an arbitrary command. Its result is the raw reply.
@@ -51,12 +58,12 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
             PipelineFullError: ``pipeline_depth_max`` commands are already queued.
             UnsupportedCommandError: the command would change the state of a pooled connection.
         """
-        request = self._executor.router.request_for(args)
+        request, queue = self._executor.router.request_for(args), self._open_queue()
         if request is not None:
-            return self._queue.add_raw(request)
+            return queue.add_raw(request)
         # Only a server knows this command's key positions. Queueing does no I/O, so `execute` looks them up.
-        queued = self._queue.add(Request[Any](args, None, Access.WRITE))
-        self._unresolved.append((len(self._queue) - 1, args))
+        queued = queue.add(Request[Any](args, None, Access.WRITE))
+        self._unresolved.append((len(queue) - 1, args))
         return queued
 
     def execute_command(self, *args: Argument) -> Queued[Any]:
@@ -74,7 +81,8 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         Returns:
             The results, in the order of the commands.
         """
-        queue, unresolved = self._take()
+        queue, unresolved = self._open_queue(), self._unresolved
+        self._queue, self._unresolved = None, []
         queue.close()
         for position, args in unresolved:
             queue.operations[position] = self._executor.request_for(args)
@@ -116,22 +124,17 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         pending.finish()
         return not all(isinstance(queue.outcomes[position], Exception) for position in stage)
 
-    def _take(self) -> tuple[CommandQueue, list[tuple[int, tuple[Argument, ...]]]]:
-        """Replace the queue with an empty one. Return the old queue and its commands with unknown keys."""
-        taken = self._queue, self._unresolved
-        self._queue, self._unresolved = CommandQueue(self._executor.options.pipeline_depth_max, self), []
-        return taken
-
     def _discard(self) -> None:
-        queue, _unresolved = self._take()
-        queue.detach_handles()
+        queue, self._queue, self._unresolved = self._queue, None, []
+        if queue is not None:
+            queue.detach_handles()
 
     def reset(self) -> None:
         """Discard the queued commands."""
         self._discard()
 
     def __len__(self) -> int:
-        return len(self._queue)
+        return 0 if self._queue is None else len(self._queue)
 
     def __enter__(self) -> Self:
         return self

@@ -52,12 +52,14 @@ class Exchange:
         commands: The args of each command.
         read_only: Whether the commands are free of side effects on data.
         timeout_ms: How long to wait for the replies, or None for the command timeout.
+        block_ms: How long the commands may block on the server.
     """
 
     node: Address
     commands: Sequence[Sequence[Argument]]
     read_only: bool = True
     timeout_ms: int | None = None
+    block_ms: int = 0
 
 
 @attrs.frozen
@@ -137,7 +139,8 @@ class TransactionSteps(OperationRunner):
         self.scripts = router.scripts
         self._router = router
         self._raise_on_error = raise_on_error
-        self._queue: CommandQueue | None = self._new_queue()
+        self._queue: CommandQueue | None = None
+        self._is_immediate = False
         self._slot: int | None = None
         self._watch_node: Address | None = None
         self._asked: _Asked | None = None
@@ -146,11 +149,14 @@ class TransactionSteps(OperationRunner):
     def _reset_state(self) -> None:
         if self._queue is not None:
             self._queue.detach_handles()
-        self._queue, self._slot, self._watch_node = self._new_queue(), None, None
-        self._asked, self._is_watch_lost = None, False
+        self._queue, self._slot, self._watch_node = None, None, None
+        self._asked, self._is_watch_lost, self._is_immediate = None, False, False
 
-    def _new_queue(self) -> CommandQueue:
-        return CommandQueue(self._router.options.pipeline_depth_max, self)
+    def _open_queue(self) -> CommandQueue:
+        """Return the queue. It exists only while it is needed, because it forms a cycle with this object."""
+        if self._queue is None:
+            self._queue = CommandQueue(self._router.options.pipeline_depth_max, self)
+        return self._queue
 
     @abstractmethod
     def _drive(self, steps: Steps[Any]) -> Any:
@@ -163,9 +169,9 @@ class TransactionSteps(OperationRunner):
             UsageError: its keys are in a different slot from the transaction's earlier keys.
         """
         request = self._single_request(operation)
-        if self._queue is not None:
-            return self._queue.add(request)
-        return self._drive(self._immediate_steps(request))
+        if self._is_immediate:
+            return self._drive(self._immediate_steps(request))
+        return self._open_queue().add(request)
 
     def queue(self, *args: Argument) -> Any:
         """Queue an arbitrary command, or execute it immediately between :meth:`watch` and :meth:`multi`."""
@@ -180,11 +186,11 @@ class TransactionSteps(OperationRunner):
 
     def multi(self) -> None:
         """Start queueing commands, which :meth:`execute` then runs atomically."""
-        if self._queue is not None and self._watch_node is not None:
+        if not self._is_immediate and self._watch_node is not None:
             raise UsageError("multi() has already been called")
         if self._queue:
             raise UsageError("multi() must be called before the first command is queued")
-        self._queue = self._new_queue()
+        self._is_immediate = False
 
     def _single_request(self, operation: Operation[Any]) -> Request[Any]:
         """Convert an operation to a single request."""
@@ -219,7 +225,9 @@ class TransactionSteps(OperationRunner):
             raise redirect
         commands = [request.args] if self._asked is None else [_ASKING, request.args]
         try:
-            *_, reply = yield Exchange(self._watch_node, commands, request.access is Access.READ)
+            *_, reply = yield Exchange(
+                self._watch_node, commands, request.access is Access.READ, block_ms=request.block_ms
+            )
         except ClusterError:
             self._is_watch_lost = True
             raise
@@ -235,7 +243,7 @@ class TransactionSteps(OperationRunner):
         return None if keys <= self._asked.keys else self._asked.redirect
 
     def _watch_steps(self, keys: tuple[Argument, ...]) -> Steps[None]:
-        if self._queue is None:
+        if self._is_immediate:
             raise UsageError("watch() has already been called; pass all keys in one call")
         if self._queue:
             raise UsageError("watch() must be called before the first command is queued")
@@ -243,7 +251,7 @@ class TransactionSteps(OperationRunner):
             self._check_slot(self._router.slot_of(Request(("WATCH", key), key, Access.READ)))
         slot = self._slot  # a failed exchange resets the transaction
         node, redirect = yield from self._watch_on_primary(slot, keys)
-        self._slot, self._watch_node, self._queue, self._is_watch_lost = slot, node, None, False
+        self._slot, self._watch_node, self._is_immediate, self._is_watch_lost = slot, node, True, False
         self._asked = None if redirect is None else _Asked(frozenset(map(encode, keys)), redirect)
 
     def _watch_on_primary(
@@ -285,10 +293,10 @@ class TransactionSteps(OperationRunner):
             delay_ms, redirect = decision.delay_ms, reply if decision.asking else None
 
     def _exec_steps(self, raise_on_error: bool | None) -> Steps[list[Any]]:
-        queue = self._new_queue() if self._queue is None else self._queue
+        queue = self._open_queue()
         requests = queue.operations
         watch_node, self._watch_node, self._slot = self._watch_node, None, None
-        self._queue = self._new_queue()
+        self._queue, self._is_immediate = None, False
         commands = [one.noscript_fallback or one.args for one in requests if isinstance(one, Request)]
         key = next((one.key for one in requests if isinstance(one, Request) and one.key is not None), None)
         # Mark the commands as unanswered until the reply arrives, because the driver may never resume this

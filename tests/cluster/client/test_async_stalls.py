@@ -173,6 +173,23 @@ def test_pool_wait_is_local_and_ends_when_the_breaker_opens(run) -> None:
         run(main)
 
 
+@pytest.mark.parametrize("is_watching", [False, True])
+def test_fail_fast_waiter_detects_the_outage_that_a_patient_task_waits_out(run, is_watching: bool) -> None:
+    async def main() -> None:
+        async with (
+            AsyncCluster(*server.address, pool_size_max=1, timeout_s=600) as client,
+            anyio.create_task_group() as group,
+        ):
+            group.start_soon(client.pipeline(True).watch if is_watching else client.get, LARGE_KEY)
+            await wait_for_server(lambda: bool(server.received))
+            with anyio.fail_after(30):
+                assert assess_failure(await get(client, LARGE_KEY, RetryBudget(300, 16))).opens_breaker
+            group.cancel_scope.cancel()
+
+    with ScriptedServer(reply_sequence(b"")) as server:
+        run(main)
+
+
 def test_slot_table_refresh_does_not_wait_for_an_exhausted_pool(run) -> None:
     async def main() -> None:
         async with AsyncCluster(*server.address, pool_size_max=1) as client, client.pipeline(True) as holder:

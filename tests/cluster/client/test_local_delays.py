@@ -13,7 +13,14 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
+from client_servers.scripted import (
+    CLUSTER_DISABLED,
+    HANDSHAKE_REPLIES,
+    ScriptedServer,
+    echo,
+    reply_sequence,
+    slots_reply,
+)
 from client_servers.tls import TlsProxy, make_certificate
 from support.waiting import wait_until
 
@@ -104,6 +111,34 @@ def test_pool_timeout_is_local_and_blames_no_node(server, threads, stall):
         assert not client._executor.router.refresh.unresponsive
 
 
+@pytest.mark.parametrize("holder", ["slow", "blocking"])
+def test_fail_fast_waiter_outwaits_a_node_that_is_not_silent(server, threads, monkeypatch, holder):
+    """Each wait for the reply counts in full, but takes almost no time."""
+
+    def wait_briefly(interests, timeout_ms):
+        ready = wait_ready(interests, 1)
+        if not ready and pool.waiters:
+            offset_ms[0] += timeout_ms
+            if holder == "slow" and next(waits) % 2:
+                server.push(b"x")
+        return ready
+
+    offset_ms, waits, monotonic_ms = [0], itertools.count(), clock.monotonic_ms
+    with Cluster(*server.address, pool_size_max=1, timeout_s=600_000) as client:
+        transaction, pool = hold_only_connection(client)
+        server.script = reply_sequence(b"+" if holder == "slow" else b"", b"+v\r\n")
+        monkeypatch.setattr(connection, "wait_ready", wait_briefly)
+        monkeypatch.setattr(clock, "monotonic_ms", lambda: monotonic_ms() + offset_ms[0])
+        held = threads.submit(transaction.get if holder == "slow" else transaction.blpop, "k")
+        waiting = threads.submit(client.run, GET, BUDGET)
+        wait_until(lambda: offset_ms[0] > 10 * BUDGET.limit_ms or waiting.done(), "a long wait")
+        monkeypatch.setattr(connection, "wait_ready", wait_ready)
+        server.push(b"\r\n" if holder == "slow" else b"_\r\n")
+        held.result()
+        transaction.reset()
+        assert waiting.result() == b"v"
+
+
 def test_only_fail_fast_waiters_leave_when_the_breaker_opens(server, threads):
     with Cluster(*server.address, pool_size_max=1, timeout_s=600) as client:
         transaction, pool = hold_only_connection(client)
@@ -116,6 +151,42 @@ def test_only_fail_fast_waiters_leave_when_the_breaker_opens(server, threads):
         with transaction:
             assert assess_failure(hurried.exception(60), is_admission=True).falls_back
         assert patient.result() == b"k"
+
+
+@pytest.mark.parametrize("state", ["new", "connecting", "sent", "uploading", "watching"])
+def test_fail_fast_waiter_detects_the_outage_that_a_patient_caller_waits_out(server, threads, state):
+    def hang(command):
+        is_resumed.wait(60)
+        return b"+OK\r\n"
+
+    is_resumed = threading.Event()
+    with contextlib.closing(
+        Cluster(*server.address, pool_size_max=1, timeout_s=600, connect_timeout_s=60)
+    ) as client:
+        pool = client._executor.pool_of(server.address)
+        if state != "new":
+            client.get("first")
+        server.script = hang
+        if state == "new":
+            server.slots = b""
+        elif state == "connecting":
+            pool.drop_idle()
+            server.handshake_replies = dict.fromkeys(server.handshake_replies, b"")
+        patient = {
+            "uploading": client.pipeline().get("k").set("k", bytes(20_000_000)).execute,
+            "watching": lambda: client.pipeline(transaction=True).watch("k"),
+        }.get(state, lambda: client.get("k"))
+        waiting = threads.submit(patient)
+        try:
+            wait_until(lambda: pool.silence.total_ms > 0 and not pool.has_free(), "the patient caller")
+            error = threads.submit(client.run, GET, RetryBudget(300, 16)).exception(30)
+            assert assess_failure(error).opens_breaker
+            assert not waiting.done()
+        finally:
+            client.close()
+            is_resumed.set()
+            server.slots, server.handshake_replies = CLUSTER_DISABLED, HANDSHAKE_REPLIES
+            server.break_connections()
 
 
 @pytest.mark.parametrize("is_tls", [False, True])

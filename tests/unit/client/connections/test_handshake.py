@@ -11,6 +11,7 @@ from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.handshake import handshake_steps
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, error_from_reply
 from pycluster.client.options import ClientOptions, ReadFrom
 from pycluster.client.time_limit import TimeLimit
@@ -155,7 +156,7 @@ def test_handshake_reports_the_refusal_although_the_server_disconnects(is_async:
     def connect() -> object:
         if is_async:
             return asyncio.run(AsyncConnection._from_socket(client, NODE, options, CallTimer.after(60_000)))
-        return Connection._from_socket(client, NODE, options, TimeLimit.within(60_000))
+        return Connection._from_socket(client, NODE, options, TimeLimit.within(60_000), PoolSilence())
 
     options = ClientOptions()
     client, server = socket.socketpair()

@@ -1,0 +1,35 @@
+"""The silence of a node on all connections of a pool, by which a queued caller detects an outage."""
+
+from __future__ import annotations
+
+from pycluster.runtime import clock
+
+
+class PoolSilence:
+    """Adds up the waits of a pool's connections that found no data. Concurrent waits count once.
+
+    It takes no lock. A race between threads can only lose or repeat one short wait.
+
+    Attributes:
+        total_ms: All silence so far. A caller reads it when it joins the queue, for :meth:`since`.
+    """
+
+    __slots__ = ("_counted_until_ms", "_total_at_progress_ms", "total_ms")
+
+    def __init__(self) -> None:
+        self.total_ms = self._total_at_progress_ms = self._counted_until_ms = 0
+
+    def count(self, start_ms: int, end_ms: int) -> None:
+        """Count a wait that has found no data. ``end_ms`` is its planned end, which excludes any stall."""
+        added_ms = end_ms - max(start_ms, self._counted_until_ms)
+        if added_ms > 0:
+            self._counted_until_ms = end_ms
+            self.total_ms += added_ms
+
+    def record_progress(self) -> None:
+        """End the current silence."""
+        self._total_at_progress_ms, self._counted_until_ms = self.total_ms, clock.monotonic_ms()
+
+    def since(self, earlier_total_ms: int) -> int:
+        """Return the part of the current silence that followed an earlier reading of :attr:`total_ms`."""
+        return self.total_ms - max(earlier_total_ms, self._total_at_progress_ms)
