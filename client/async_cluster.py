@@ -442,9 +442,12 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             outcome: R | Exception = await self._broadcast(operation)
         else:
             outcome = await self._execute_and_merge(operation)
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome
+        try:
+            if isinstance(outcome, Exception):
+                raise outcome
+            return outcome
+        finally:
+            del outcome  # a cycle through the traceback would keep a dropped client's connections open
 
     async def _execute_and_merge(self, operation: Operation[R]) -> R | Exception:
         parts = operation.parts(self._executor.router.slots)

@@ -432,9 +432,12 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             outcome: R | Exception = self._broadcast(operation)
         else:
             outcome = self._execute_and_merge(operation)
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome
+        try:
+            if isinstance(outcome, Exception):
+                raise outcome
+            return outcome
+        finally:
+            del outcome  # a cycle through the traceback would keep a dropped client's connections open
 
     def _execute_and_merge(self, operation: Operation[R]) -> R | Exception:
         parts = operation.parts(self._executor.router.slots)

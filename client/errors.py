@@ -401,6 +401,15 @@ def is_local_timeout(error: object) -> bool:
     return isinstance(error, DeadlineExceededError) and error.is_local
 
 
+def drop_tracebacks(error: BaseException | None) -> None:
+    """Prepare a caught error and its causes for being stored.
+
+    Their frames would form a cycle with the storage, and keep a dropped client's connections open.
+    """
+    while error is not None and error.__traceback__ is not None:
+        error = error.with_traceback(None).__cause__
+
+
 def raise_first_error(replies: Iterable[Any]) -> Any:
     """Return the replies to a batch, unless one of them is an error."""
     for reply in replies:

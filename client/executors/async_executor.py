@@ -114,10 +114,17 @@ class AsyncExecutor:
                         return reply
                     error = reply
                 charged_ms = call.charged_ms
+                del call  # it holds the error; see below
             timer = CallTimer(start_ms, end_ms, timeout_ms)
             timer.charge(charged_ms)
-            return await self._retry(Attempt(request, session, error, address), timer, retries_max)
+            reply = await self._retry(Attempt(request, session, error, address), timer, retries_max)
+            if isinstance(reply, Exception):
+                raise reply
+            return reply
         finally:
+            reply = error = (
+                None  # a cycle through the traceback would keep a dropped client's connections open
+            )
             if session is not None:
                 tokens.release(session)
 
@@ -133,19 +140,14 @@ class AsyncExecutor:
 
     async def resume(self, attempt: Attempt, timeout_ms: int) -> Any:
         """Retry a command that was first sent on an exclusive connection. Returns its reply or its error."""
-        try:
-            return await self._retry(attempt, CallTimer.after(timeout_ms))
-        except ClusterError as exc:
-            return exc
+        return await self._retry(attempt, CallTimer.after(timeout_ms))
 
     async def _retry(self, attempt: Attempt, timer: CallTimer, retries_max: int | None = None) -> Any:
-        """Retry a command as a one-item batch. Redirects are too rare to justify a batch for every call."""
+        """Retry a command as a one-item batch, and return its reply or its final error."""
         now_ms = monotonic_ms()
         batch = Batch(self.router, timer.retry_deadline_ms(now_ms), retries_max)
         item = batch.add_attempted(attempt, timeout_ms=batch.deadline_ms - timer.progress_ms, now_ms=now_ms)
         await self._run_batch(batch, timer)
-        if isinstance(item.reply, Exception):
-            raise item.reply
         return item.reply
 
     async def call_chunk(

@@ -25,6 +25,7 @@ from pycluster.client.errors import (
     RedirectError,
     ResponseError,
     SlotNotCoveredError,
+    drop_tracebacks,
     is_local_timeout,
 )
 from pycluster.client.events import Redirected, Retried
@@ -115,7 +116,8 @@ class Batch:
             if 0 < attempt.request.block_ms < FOREVER_MS:
                 self._block_until_ms = self.deadline_ms - timeout_ms + attempt.request.block_ms
         if attempt.error is not None:
-            self.handle_error(item, attempt.error, source=attempt.node, now_ms=now_ms)
+            self._retry_or_fail(item, attempt.error, source=attempt.node, now_ms=now_ms)
+            self._drop_finished()
         return item
 
     def close(self) -> None:
@@ -408,15 +410,11 @@ class Batch:
                 self._retry_or_fail(item, error, source=query.address, now_ms=now_ms)
             self._drop_finished(query.address)
 
-    def handle_error(self, item: BatchItem, error: Exception, *, source: Address | None, now_ms: int) -> None:
-        """Process one command's error, which is an error reply from ``source`` or a failure to reach it."""
-        self._retry_or_fail(item, error, source=source, now_ms=now_ms)
-        self._drop_finished()
-
     def _retry_or_fail(
         self, item: BatchItem, error: Exception, *, source: Address | None, now_ms: int
     ) -> None:
         """Apply the retry rules to a failed command: schedule another attempt or record the final error."""
+        drop_tracebacks(error)
         self._order.add_failed(item)
         if self.retries_max and item.retry_state is None and isinstance(error, RedirectError | NoScriptError):
             self.deadline_ms = max(self.deadline_ms, now_ms + RESEND_MS)

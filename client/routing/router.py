@@ -19,6 +19,7 @@ from pycluster.client.errors import (
     UnexpectedReplyError,
     UnsupportedCommandError,
     UsageError,
+    drop_tracebacks,
     is_local_timeout,
 )
 from pycluster.client.options import ClientOptions, ReadFrom
@@ -221,6 +222,7 @@ class Router:
             try:
                 table = _parse_slots_reply(reply, address, self.options.zone)
             except ClusterError as exc:
+                drop_tracebacks(exc)
                 causes.append((address, exc))
                 extra_queries += best is not None
                 continue

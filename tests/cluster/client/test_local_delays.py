@@ -1,5 +1,6 @@
 """The blocking client's own waits are served in order, and never count as the silence of a node."""
 
+import asyncio
 import contextlib
 import gc
 import itertools
@@ -9,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -24,7 +26,7 @@ from client_servers.scripted import (
 from client_servers.tls import TlsProxy, make_certificate
 from support.waiting import wait_until
 
-from pycluster.client import Cluster
+from pycluster.client import AsyncCluster, Cluster, ClusterError
 from pycluster.client.connections import connection, tcp
 from pycluster.client.connections.readiness import wait_ready
 from pycluster.client.errors import DeadlineExceededError, WrongTypeError
@@ -346,6 +348,42 @@ def test_dropped_client_closes_its_connections_without_a_garbage_collection(serv
         del client
         assert idle is not None
         assert idle.fileno() == -1
+    finally:
+        gc.enable()
+
+
+@pytest.mark.parametrize(
+    "replies", [[b"*1\r\n+v\r\n"], [None, b"*1\r\n+v\r\n"], [None]], ids=["ok", "retry", "error"]
+)
+@pytest.mark.parametrize(
+    "use",
+    [
+        lambda client: client.get("k"),
+        lambda client: client.mget(["k"]),
+        lambda client: client.run_each([GET]),
+        lambda client: client.pipeline().get("k").execute(),
+        lambda client: client.pipeline(transaction=True).execute(),
+    ],
+    ids=["command", "multi-key", "chunk", "pipeline", "transaction"],
+)
+def test_pipelines_and_network_errors_leave_no_cycle_that_holds_a_client(server, replies, use):
+    async def use_async():
+        client = AsyncCluster(*server.address, retries_max=1)
+        executors.append(weakref.ref(client._executor))
+        with contextlib.suppress(ClusterError):
+            await use(client)
+
+    gc.disable()
+    try:
+        server.script = reply_sequence(*replies)
+        client = Cluster(*server.address, retries_max=1)
+        executors: list[weakref.ref[Any]] = [weakref.ref(client._executor)]
+        with contextlib.suppress(ClusterError):
+            use(client)
+        del client
+        server.script = reply_sequence(*replies)
+        asyncio.run(use_async())
+        assert [executor() for executor in executors] == [None, None]
     finally:
         gc.enable()
 
