@@ -42,13 +42,12 @@ class TimeLimit:
 
     @classmethod
     def until(cls, end_ms: int) -> TimeLimit:
-        """Return a limit that starts now, and lets a node be silent until ``end_ms``."""
-        now_ms = clock.monotonic_ms()
-        return cls(now_ms, max(1, end_ms - now_ms), end_ms)
+        """Like :meth:`within`, with a deadline."""
+        return cls.within(end_ms - clock.monotonic_ms())
 
     @classmethod
     def within(cls, timeout_ms: int, block_ms: int = 0) -> TimeLimit:
-        """Like :meth:`until`, with a timeout."""
+        """Return a limit that starts now, and lets a node be silent until the timeout."""
         now_ms = clock.monotonic_ms()
         return cls(now_ms, max(1, timeout_ms), now_ms + timeout_ms, block_ms=block_ms)
 

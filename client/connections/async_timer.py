@@ -88,11 +88,11 @@ class CallTimer:
     def timeout_error(
         self, waited_for: str, address: Address | None, *, maybe_executed: bool = False
     ) -> DeadlineExceededError:
-        """Return the error of an expired timer. It is local unless the cluster has used half of the time.
+        """Return the error of an expired timer. It is local unless the cluster has used most of the time.
 
         The whole limit cannot be required: if it equals the timeout, the deadline always comes first.
         """
-        is_local = self.spent_ms + 2 * self.silent_ms < self.limit_ms
+        is_local = self.spent_ms + 2 * self.silent_ms <= self.limit_ms
         return DeadlineExceededError(waited_for, address, maybe_executed=maybe_executed, is_local=is_local)
 
     async def wait(self, wait: Callable[[], Awaitable[object]], is_ready: Callable[[], object]) -> bool:

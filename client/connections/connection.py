@@ -212,12 +212,8 @@ class Connection(Channel):
                 return reply
         return self._read(binary, limit)
 
-    def write(self, payload: bytes, *, deadline_ms: int) -> None:
-        """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
-        self._write(payload, 0, TimeLimit.until(deadline_ms))
-
     def write_with_timeout(self, payload: bytes, timeout_ms: int) -> None:
-        """Like :meth:`write`, with a timeout."""
+        """Send all of ``payload``. Raises ConnectionFailedError or DeadlineExceededError."""
         self._write(payload, 0, TimeLimit.within(timeout_ms))
 
     def _write(self, payload: bytes, sent: int, limit: TimeLimit) -> None:

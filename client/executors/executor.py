@@ -269,13 +269,9 @@ class Executor:
         self._slot_loader.fetch(TimeLimit.within(self.options.timeout_ms), [])
 
     def refresh_slots_within(self, timeout_ms: int) -> None:
-        """Like :meth:`refresh_slots_if_due`, with a timeout instead of a deadline."""
-        self.refresh_slots_if_due(clock.monotonic_ms() + timeout_ms)
-
-    def refresh_slots_if_due(self, deadline_ms: int) -> None:
         """Refresh the slot table if a refresh is due. Failures are not raised."""
         check_fork()
-        self._slot_loader.refresh_if_due(TimeLimit.until(deadline_ms))
+        self._slot_loader.refresh_if_due(TimeLimit.within(timeout_ms))
 
     def request_for(
         self, args: tuple[Argument, ...], *, access: Access | None = None, binary: bool = False

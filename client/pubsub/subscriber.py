@@ -41,14 +41,15 @@ class Subscriber(SubscriberSteps):
 
     def _execute_step(self, step: Connect | Send | WaitReadable | RefreshSlots) -> Any:
         options = self._executor.options
-        deadline_ms = clock.monotonic_ms() + options.timeout_ms
         try:
             if isinstance(step, Connect):
-                return Connection.open(step.node, options, deadline_ms=deadline_ms)
+                return Connection.open(
+                    step.node, options, deadline_ms=clock.monotonic_ms() + options.timeout_ms
+                )
             if isinstance(step, Send):
-                return step.connection.write(step.payload, deadline_ms=deadline_ms)
+                return step.connection.write_with_timeout(step.payload, options.timeout_ms)
             if isinstance(step, RefreshSlots):
-                return self._executor.refresh_slots_if_due(deadline_ms)
+                return self._executor.refresh_slots_within(options.timeout_ms)
         except ClusterError as exc:
             return exc
         wait_ready({connection.fileno(): READABLE for connection in step.connections}, step.wait_ms)

@@ -82,6 +82,7 @@ def test_pause_of_the_whole_machine_counts_as_one_step(monkeypatch: pytest.Monke
     monkeypatch.setattr(async_timer, "monotonic_ms", lambda: 30_000)
     timer.finish_step(0, timer.step_ms(0), has_progressed=False)
     assert not timer.is_expired(30_000)
+    assert timer.timeout_error("the reply", None).is_local  # if the pause had outlasted the timeout
     monkeypatch.setattr(async_timer, "monotonic_ms", lambda: 30_500)
     timer.finish_step(30_000, timer.step_ms(30_000), has_progressed=False)
     assert timer.is_expired(30_500)
