@@ -55,13 +55,13 @@ class TimeLimit:
         """Return when to stop waiting for a node that has been silent since ``since_ms``."""
         return min(since_ms + self.silence_ms, self.end_ms)
 
-    def next_wait_ms(self, silent_ms: int) -> int:
+    def next_wait_ms(self, silent_ms: int, now_ms: int) -> int:
         """Return how long to wait next for a node that has been silent for ``silent_ms``.
 
         Add the result to the silence if nothing arrives. If it is not positive, check the socket a last time.
         """
         wait_ms = LONG_WAIT_MS if self.block_ms - silent_ms >= LONG_WAIT_MS else SHORT_WAIT_MS
-        return min(wait_ms, self.silence_ms - silent_ms, self.end_ms - clock.monotonic_ms())
+        return min(wait_ms, self.silence_ms - silent_ms, self.end_ms - now_ms)
 
     def for_step(self, silence_ms: int, block_ms: int = 0) -> TimeLimit:
         """Return the limit of a step that tolerates another length of silence."""

@@ -125,4 +125,4 @@ class CallTimer:
             if self.silent_ms:
                 self.pool_silence.count(max(start_ms, self.progress_ms), end_ms)
             else:
-                self.pool_silence.record_progress()
+                self.pool_silence.record_progress(now_ms)

@@ -221,6 +221,7 @@ class Connection(Channel):
         try:
             while (sent := sent + self.send_some(view[sent:])) < len(view):
                 self._wait(WRITABLE, limit, 0)
+                self.pool_silence.record_progress(clock.monotonic_ms())
         except BaseException:
             self.abort()  # the server would read the next command as part of this one
             raise
@@ -285,7 +286,8 @@ class Connection(Channel):
             raise limit.timeout_error("the reply", self.address, 0, maybe_executed=True)
         self._wait(READABLE, limit, silent_ms)
         self.receive()
-        return late_count + (clock.monotonic_ms() >= limit.end_ms)
+        self.pool_silence.record_progress(now_ms := clock.monotonic_ms())
+        return late_count + (now_ms >= limit.end_ms)
 
     def _wait(self, events: int, limit: TimeLimit, silent_ms: int) -> None:
         """Wait for ``events`` on the socket, whose peer has already been silent for ``silent_ms``.
@@ -294,37 +296,25 @@ class Connection(Channel):
             DeadlineExceededError: the limit has expired.
             ConnectionLostError: the peer is unreachable.
         """
-        interests, queued_bytes = {self.fileno(): events}, 0
-        wait_ms = limit.next_wait_ms(silent_ms)
-        while not _wait_for_node(
-            interests, wait_ms, self.pool_silence if silent_ms >= limit.block_ms else None
-        ):
+        interests, queued_bytes, start_ms = {self.fileno(): events}, 0, clock.monotonic_ms()
+        while not wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms, start_ms)):
             if wait_ms <= 0:
                 is_sent = events == READABLE
                 waited_for = "the reply" if is_sent else "the command to be sent"
                 raise limit.timeout_error(waited_for, self.address, silent_ms, maybe_executed=is_sent)
             self.silent_ms += wait_ms
+            silent_ms += wait_ms
             # While the kernel's send queue shrinks, the node is still receiving the command.
             previous_bytes, queued_bytes = queued_bytes, tcp.unacknowledged_bytes(self.raw_socket)
-            silent_ms += wait_ms
             if queued_bytes < previous_bytes:
                 silent_ms = 0
-                self.pool_silence.record_progress()
-            wait_ms = limit.next_wait_ms(silent_ms)
-            if wait_ms > 0 and silent_ms >= REACHABILITY_CHECK_MS:
+                self.pool_silence.record_progress(start_ms + wait_ms)
+            elif silent_ms > limit.block_ms:
+                self.pool_silence.count(start_ms, start_ms + wait_ms)
+            start_ms = clock.monotonic_ms()
+            if silent_ms >= REACHABILITY_CHECK_MS and limit.next_wait_ms(silent_ms, start_ms) > 0:
                 self.check_reachable()
-        self.pool_silence.record_progress()
         self.stop_probing()
-
-
-def _wait_for_node(interests: dict[int, int], wait_ms: int, silence: PoolSilence | None) -> bool:
-    """Return whether a socket becomes ready within ``wait_ms``. If none does, add the wait to ``silence``."""
-    start_ms = clock.monotonic_ms()
-    if wait_ready(interests, wait_ms):
-        return True
-    if silence is not None:
-        silence.count(start_ms, start_ms + wait_ms)
-    return False
 
 
 def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
@@ -342,13 +332,12 @@ def _start_tls(
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            silent_ms = 0
-            while not _wait_for_node(
-                {sock.fileno(): READABLE}, wait_ms := limit.next_wait_ms(silent_ms), silence
-            ):
+            interests, silent_ms, start_ms = {sock.fileno(): READABLE}, 0, clock.monotonic_ms()
+            while not wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms, start_ms)):
                 if wait_ms <= 0:
                     raise limit.timeout_error("the TLS handshake", address, silent_ms, maybe_executed=False)
-                silent_ms += wait_ms
+                silence.count(start_ms, start_ms + wait_ms)
+                silent_ms, start_ms = silent_ms + wait_ms, clock.monotonic_ms()
     except DeadlineExceededError:  # it is also an OSError
         raise
     except SSLError as exc:
@@ -365,10 +354,11 @@ def _connect(
     silent_ms = 0
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
-            if (wait_ms := limit.next_wait_ms(silent_ms)) <= 0:
+            if (wait_ms := limit.next_wait_ms(silent_ms, now_ms)) <= 0:
                 raise limit.timeout_error("a new connection", address, silent_ms, maybe_executed=False)
             if (until_next_ms := dialer.next_attempt_delay_ms(now_ms)) is not None:
                 wait_ms = min(wait_ms, until_next_ms)
-            if not _wait_for_node(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms, silence):
+            if not wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms):
+                silence.count(now_ms, now_ms + wait_ms)
                 silent_ms += wait_ms
         return sock

@@ -106,7 +106,7 @@ class ConnectionPool:
 
     def notify_returned(self) -> None:
         """Serve the waiting threads, and close the idle connections if the pool is closed."""
-        self.silence.record_progress()
+        self.silence.record_progress(clock.monotonic_ms())
         self._entries.notify_free()
         if self.closed:
             self._entries.close_idle_connections()

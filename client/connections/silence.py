@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pycluster.runtime import clock
-
 
 class PoolSilence:
     """Adds up the waits of a pool's connections that found no data. Concurrent waits count once.
@@ -26,9 +24,9 @@ class PoolSilence:
             self._counted_until_ms = end_ms
             self.total_ms += added_ms
 
-    def record_progress(self) -> None:
+    def record_progress(self, now_ms: int) -> None:
         """End the current silence."""
-        self._total_at_progress_ms, self._counted_until_ms = self.total_ms, clock.monotonic_ms()
+        self._total_at_progress_ms, self._counted_until_ms = self.total_ms, now_ms
 
     def since(self, earlier_total_ms: int) -> int:
         """Return the part of the current silence that followed an earlier reading of :attr:`total_ms`."""

@@ -110,7 +110,7 @@ class RoundTrip:
 
     def advance(self, events: int) -> None:
         """Handle the ``events`` that ``wait_ready`` reported."""
-        self.pool.silence.record_progress()
+        self.pool.silence.record_progress(clock.monotonic_ms())
         if events & ~WRITABLE and self.error is None:
             self._receive()
         if events & WRITABLE:
@@ -193,8 +193,8 @@ def _send_remaining(trips: Collection[RoundTrip], limit: TimeLimit) -> int:
             for descriptor, trip in by_descriptor.items()
             if trip.error is None
         }
-        start_ms, wait_ms = clock.monotonic_ms(), limit.next_wait_ms(silent_ms)
-        ready = wait_ready(interests, wait_ms)
+        start_ms = clock.monotonic_ms()
+        ready = wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms, start_ms))
         if ready and late_count < RECEIVES_PAST_DEADLINE_MAX:
             for descriptor, events in ready:
                 by_descriptor[descriptor].advance(events)
