@@ -24,6 +24,33 @@ from pycluster.client import Cluster
 with Cluster.from_url({url!r}, decode_responses=True, timeout_s=60, connect_timeout_s=30) as cluster:
     print(*cluster.pipeline().get("alice").get("bob").execute(), cluster.get("carol"), flush=True)
 """
+EXIT_WITH_DAEMON_THREADS = """
+import sys, threading, time
+from pycluster.client import Cluster
+
+class SlowExit:
+    def __del__(self, sleep=time.sleep):
+        sleep(0.3)  # the threads request the GIL while the interpreter is being finalized
+
+def work(call):
+    call()
+    started.wait()
+    while True:
+        call()
+
+cluster = Cluster.from_url(sys.argv[1], timeout_s=60, connect_timeout_s=30, pool_size_max=2)
+calls = [
+    lambda: cluster.blpop("empty", timeout=0.01),
+    lambda: cluster.pipeline().blpop("empty", timeout=0.01).execute(),
+    *[lambda: cluster.incr("counter")] * 8,
+]
+started = threading.Barrier(len(calls) + 1)
+for call in calls:
+    threading.Thread(target=work, args=(call,), daemon=True).start()
+started.wait()
+cluster.blpop("empty", timeout=0.05)
+sys.slow_exit = SlowExit()
+"""
 REPETITIONS = {
     "subinterpreter": """
 try:
@@ -92,6 +119,13 @@ def test_client_that_is_loaded_twice_returns_the_right_replies(pycluster_cluster
         cluster.mset({"alice": "a", "bob": "b", "carol": "c"})
     host = f"import sys\nexec(sys.argv[1])\n{REPETITIONS[repetition]}"
     assert run(sys.executable, "-c", host, READ_KEYS.format(url=pycluster_cluster.url)) == ("a b c\n" * 2, "")
+
+
+def test_process_exits_cleanly_while_daemon_threads_are_in_calls(urls: list[str]) -> None:
+    for url in urls:
+        command = [sys.executable, "-c", EXIT_WITH_DAEMON_THREADS, url]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
+        assert (result.returncode, result.stderr) == (0, "")
 
 
 def test_subinterpreter_gets_the_accelerator_if_it_imports_the_client_first() -> None:
