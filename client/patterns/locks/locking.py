@@ -11,7 +11,7 @@ A pycluster node recognises the owner and fencing tokens, and does not evict the
 from __future__ import annotations
 
 import logging
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
@@ -21,8 +21,9 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import SendAll, Steps, blocking_request, read_request
+from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, blocking_request, read_request
 from pycluster.client.patterns.steps.waiters import Ticket, Waiters
+from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -163,12 +164,14 @@ class LockSteps:
         self._wait_ms = to_milliseconds(wait, "wait", allow_zero=True)
         self._wait_slice_ms, self._waiters = round(wait_slice_s * 1_000), waiters
         self._outage, self._ignores_memory_limits = outage, ignores_memory_limits
+        self._is_fail_fast = outage is not None and outage.mode != "raise"
 
     def acquire(self, wait_ms: int | None = None) -> Steps[Held]:
         """Acquire the lock, waiting up to ``wait_ms`` (default: ``wait``). Raises LockTimeoutError."""
         wait_ms = self._wait_ms if wait_ms is None else wait_ms
         end_ms = clock.monotonic_ms() + wait_ms
-        with self._waiters.enqueue(self.name) as ticket:
+        # A fail-fast caller must not queue behind a caller that waits for a failover.
+        with self._waiters.enqueue((self.name, self._is_fail_fast)) as ticket:
             yield from self._waiters.wait_for_turn(ticket, end_ms)
             steps = self._acquire(ticket, wait_ms, end_ms)
             if self._outage is None:
@@ -188,12 +191,17 @@ class LockSteps:
         return Held(self.name, 0, "", FOREVER_MS)
 
     def _acquire(self, ticket: Ticket, wait_ms: int, end_ms: int) -> Steps[Held]:
+        if ticket.outage is not None:
+            yield from self._waiters.check_outage(ticket, self._read_holder())
+        elif wait_ms and ticket.queue[:1] != [ticket]:
+            # The head may be waiting for a hung node. Unlike an attempt, a failed read needs no cleanup.
+            yield Send(self._read_holder())
         owner = LOCK_OWNER_PREFIX + clock.new_token()
         is_woken = is_overtaken = False
         while True:
             ticket.heartbeat_ms = sent_ms = clock.monotonic_ms()
             should_yield = not is_woken and sent_ms < end_ms
-            acquired, detail, holder = yield from self._try_acquire(owner, should_yield)
+            acquired, detail, holder = yield from self._try_acquire(ticket, owner, should_yield)
             if acquired:
                 return Held(self.name, detail, owner, sent_ms + self.ttl_ms)
             remaining_ms = end_ms - clock.monotonic_ms()
@@ -212,11 +220,16 @@ class LockSteps:
         key = self._wakeup_key
         blocking = blocking_request("BLPOP", key, pause_ms / 1_000, key=key, block_ms=pause_ms)
         reply = yield from self._waiters.wait_for_change(
-            blocking, read_request("GET", self._keys[1]), holder, is_overtaken=is_overtaken
+            blocking, self._read_holder(), holder, is_overtaken=is_overtaken, is_fail_fast=self._is_fail_fast
         )
         return bool(reply != holder)
 
-    def _try_acquire(self, owner: str, should_yield: bool) -> Steps[tuple[bool, int, bytes | None]]:
+    def _read_holder(self) -> Request[Any]:
+        return read_request("GET", self._keys[1])
+
+    def _try_acquire(
+        self, ticket: Ticket, owner: str, should_yield: bool
+    ) -> Steps[tuple[bool, int, bytes | None]]:
         """Return whether the lock was acquired, its fencing token or else its TTL, and its other holder."""
         keys = [*self._keys, self._fence_key, self._wakeup_key, self._turn_key]
         try:
@@ -226,6 +239,7 @@ class LockSteps:
         except GeneratorExit:
             raise
         except BaseException as error:
+            ticket.report_failure(error)  # the queue need not wait for the cleanup
             if not maybe_executed(error):
                 raise
             try:  # the script may have acquired the lock anyway

@@ -50,7 +50,8 @@ class AsyncDriver:
     def __init__(self, client: AsyncCluster[Any]) -> None:
         if not isinstance(client, AsyncCluster):
             raise UsageError(f"expected an AsyncCluster, got {type(client).__name__}")
-        self.client, self.waiters = client, waiters_of(client, lambda: Waiters(anyio.Event, running_loop))
+        self.client = client
+        self.waiters = waiters_of(client, lambda: Waiters(anyio.Event, client.options, running_loop))
         self._tasks: TaskGroup | None = None
 
     async def run(

@@ -48,7 +48,7 @@ class BlockingDriver:
     def __init__(self, client: Cluster[Any]) -> None:
         if not isinstance(client, Cluster):
             raise UsageError(f"expected a Cluster, got {type(client).__name__}")
-        self.client, self.waiters = client, waiters_of(client, lambda: Waiters(ThreadEvent))
+        self.client, self.waiters = client, waiters_of(client, lambda: Waiters(ThreadEvent, client.options))
         # A subclass that overrides `run` must see every command.
         self._call = client._executor.call if type(client).run is Cluster.run else None
         self._timeout_ms = client.options.timeout_ms

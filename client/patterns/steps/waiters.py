@@ -7,6 +7,7 @@ pipelined poll.
 
 from __future__ import annotations
 
+import copy
 import weakref
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager, suppress
@@ -16,9 +17,10 @@ import attrs
 
 from pycluster.client.errors import ClusterError, is_local_timeout
 from pycluster.client.forks import check_fork, track_forks
+from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, WaitForEvent
 from pycluster.client.protocol.request import Request
-from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET
+from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
 from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
 
@@ -29,7 +31,7 @@ POLLED_KEYS_PER_MS: Final = 20
 """Bounds the cost of polling: the interval grows with the number of keys."""
 HEARTBEAT_INTERVAL_MS: Final = 1_000
 HEAD_TIMEOUT_MS: Final = 5_000
-"""A head without a heartbeat for this long is skipped, as when its event loop has stopped."""
+"""A head is skipped if it has had no heartbeat for this long beyond the timeout of a command."""
 
 _POLL_QUEUE: Final = object()
 
@@ -40,26 +42,40 @@ class Ticket:
 
     Attributes:
         queue: The tickets in order of arrival.
+        joined_ms: When the caller arrived.
         heartbeat_ms: When the caller was last active.
         event: Wakes the caller.
         probe: The read that the head of the poll queue sends for this caller.
         reply: The latest reply to ``probe``.
+        is_answered: Whether ``probe`` has been sent, and its latest reply has arrived.
         has_changed: Whether that reply differs from the previous reply.
         is_removed: Whether the ticket has left its queue.
+        outage: The error of another caller in the queue, and the start of that caller's failed attempt.
     """
 
     queue: list[Ticket] = attrs.field(repr=False)
+    joined_ms: int
     heartbeat_ms: int
     event: Any = None
     probe: Request[Any] | None = None
     reply: Any = None
+    is_answered: bool = False
     has_changed: bool = False
     is_removed: bool = False
+    outage: tuple[ClusterError, int] | None = None
 
     def wake(self) -> None:
         """Make the caller check its state."""
         if self.event is not None:
             self.event.set()
+
+    def report_failure(self, error: BaseException) -> None:
+        """Pass an outage on to the queue, whose callers would otherwise time out one after another."""
+        if isinstance(error, ClusterError) and assess_failure(error).opens_breaker and not self.is_removed:
+            outage = copy.copy(error), self.heartbeat_ms  # the copy has no traceback, and so forms no cycle
+            for ticket in self.queue.copy():
+                ticket.outage = outage
+                _remove(ticket)
 
 
 class Waiters:
@@ -69,6 +85,7 @@ class Waiters:
 
     Args:
         event: Creates an event for a thread or a task.
+        options: The client's options, or None for the defaults.
         scope: Returns the caller's event loop. Each loop has its own queues, because events are not
             thread-safe.
         monotonic_ms: The monotonic clock.
@@ -77,10 +94,14 @@ class Waiters:
     def __init__(
         self,
         event: Callable[[], Any],
+        options: ClientOptions | None = None,
         scope: Callable[[], Hashable] = lambda: None,
         monotonic_ms: Callable[[], int] = clock.monotonic_ms,
     ) -> None:
         self._event, self._scope, self._monotonic_ms = event, scope, monotonic_ms
+        options = options or ClientOptions()
+        self._timeout_ms, self._retries_max = options.timeout_ms, options.retries_max
+        self._head_timeout_ms = options.timeout_ms + HEAD_TIMEOUT_MS
         self._queues: dict[tuple[Hashable, Hashable], list[Ticket]] = {}
         self._blocked: weakref.WeakSet[Ticket] = weakref.WeakSet()
         track_forks(self)
@@ -95,15 +116,13 @@ class Waiters:
         check_fork()
         key = self._scope(), name
         queue = self._queues.setdefault(key, [])
-        ticket = Ticket(queue, self._monotonic_ms())
+        now_ms = self._monotonic_ms()
+        ticket = Ticket(queue, now_ms, now_ms)
         try:
             queue.append(ticket)
             yield ticket
         except ClusterError as exc:
-            # In turns, each caller would wait for the timeouts of all earlier callers.
-            if assess_failure(exc).opens_breaker:
-                for other in queue.copy():
-                    _remove(other)
+            ticket.report_failure(exc)
             raise
         finally:
             _remove(ticket)
@@ -117,7 +136,7 @@ class Waiters:
             heads = ticket.queue[:1]
             if heads == [ticket] or ticket.has_changed or ticket.is_removed or now_ms >= end_ms:
                 return
-            if heads and now_ms - heads[0].heartbeat_ms > HEAD_TIMEOUT_MS:
+            if heads and now_ms - heads[0].heartbeat_ms > self._head_timeout_ms:
                 _remove(heads[0])
             elif ticket.event is None:
                 ticket.event = self._event()  # the next iteration finds any change that has preceded it
@@ -125,8 +144,32 @@ class Waiters:
                 yield WaitForEvent(ticket.event, min(end_ms - now_ms, HEARTBEAT_INTERVAL_MS))
                 ticket.event = None
 
+    def check_outage(self, ticket: Ticket, probe: Request[Any]) -> Steps[None]:
+        """Raise the error that a caller would have got by now if it had sent commands instead of queueing.
+
+        A caller that arrived during an outage sends ``probe`` for the rest of its timeout, because a failover
+        may complete in time.
+        """
+        assert ticket.outage is not None
+        error, started_ms = ticket.outage
+        remaining_ms = ticket.joined_ms + self._timeout_ms - self._monotonic_ms()
+        if ticket.joined_ms <= started_ms or remaining_ms <= 0:
+            raise copy.copy(error)
+        try:
+            yield Send(probe, RetryBudget(remaining_ms, self._retries_max))
+        except ClusterError as exc:
+            if is_local_timeout(exc):
+                raise copy.copy(error) from exc
+            raise
+
     def wait_for_change(
-        self, blocking: Request[Any], probe: Request[Any], seen: Any = None, *, is_overtaken: bool = False
+        self,
+        blocking: Request[Any],
+        probe: Request[Any],
+        seen: Any = None,
+        *,
+        is_overtaken: bool = False,
+        is_fail_fast: bool = True,
     ) -> Steps[Any]:
         """Wait up to ``blocking.block_ms`` for a key to change.
 
@@ -136,26 +179,29 @@ class Waiters:
             seen: The reply to ``probe`` before the change.
             is_overtaken: Whether the caller has lost a race. Polling would always lose against the blocked
                 callers of other processes.
+            is_fail_fast: Whether the caller accepts an outage that the poll's fail-fast limits have found.
 
         Returns:
             The reply of the command that has found a change, or else ``seen``.
         """
         check_fork()
-        blocked, permit = self._blocked, Ticket([], 0)
+        blocked, permit = self._blocked, Ticket([], 0, 0)
         try:
             blocked.add(permit)
             if len(blocked) <= (BLOCKED_MAX if is_overtaken else BLOCKED_MAX // 2):
                 reply = yield Send(blocking)
                 return seen if reply is None else reply
+            blocked.discard(permit)
+            return (yield from self._poll(probe, seen, blocking.block_ms, is_fail_fast))
         except ClusterError as exc:
             if not is_local_timeout(exc):
                 raise
             return seen
         finally:
             blocked.discard(permit)
-        return (yield from self._poll(probe, seen, self._monotonic_ms() + blocking.block_ms))
 
-    def _poll(self, probe: Request[Any], seen: Any, end_ms: int) -> Steps[Any]:
+    def _poll(self, probe: Request[Any], seen: Any, wait_ms: int, is_fail_fast: bool) -> Steps[Any]:
+        end_ms = self._monotonic_ms() + wait_ms
         with self.enqueue(_POLL_QUEUE) as ticket:
             ticket.reply, ticket.probe = seen, probe
             yield from self.wait_for_turn(ticket, end_ms)
@@ -163,17 +209,22 @@ class Waiters:
                 interval_ms = max(POLL_INTERVAL_MS_MIN, len(ticket.queue) // POLLED_KEYS_PER_MS)
                 yield Sleep(min(interval_ms, remaining_ms))
                 yield from _probe_all(ticket.queue.copy())
-        if not isinstance(ticket.reply, Exception):
-            return ticket.reply
-        if assess_failure(ticket.reply).falls_back:
-            return seen  # the caller's next command finds the outage, within the caller's own limits
-        raise ticket.reply
+        reply = ticket.reply
+        if not ticket.is_answered or (isinstance(reply, Exception) and not is_fail_fast):
+            # A read finds an outage sooner than the caller's next write, which needs a cleanup if it fails.
+            return (yield Send(probe))
+        if isinstance(reply, Exception):
+            raise copy.copy(reply)  # several callers may have the same reply
+        return reply
 
 
 def _probe_all(tickets: list[Ticket]) -> Steps[None]:
     probes = {one: one.probe for one in tickets if one.probe is not None and not one.has_changed}
+    for ticket in probes:
+        ticket.is_answered = False
     replies = yield SendAll(list(probes.values()), hurry=NORMAL_BUDGET)
     for ticket, reply in zip(probes, replies, strict=True):
+        ticket.is_answered = True
         if reply != ticket.reply:
             ticket.reply, ticket.has_changed = reply, True
             ticket.wake()

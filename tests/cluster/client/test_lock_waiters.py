@@ -125,10 +125,10 @@ def test_overtaken_waiter_blocks_although_other_waiters_must_poll() -> None:
 def test_waiter_skips_a_caller_that_has_stopped(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(waiters, "HEAD_TIMEOUT_MS", 10)
     monkeypatch.setattr(waiters, "HEARTBEAT_INTERVAL_MS", 10)
     with Cluster(*pycluster_cluster.address) as cluster:
         lock = Lock(cluster, "stopped", wait=600)
+        lock._driver.waiters._head_timeout_ms = 10
         stopped = lock._steps.acquire()
         next(stopped)
         lock.release(lock.acquire())

@@ -17,14 +17,16 @@ from pycluster.client.errors import (
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns import SlidingWindow, dropped_invalidations
 from pycluster.client.patterns.locks.locking import FOREVER_MS, Held, LockSteps
-from pycluster.client.patterns.steps import dropped
+from pycluster.client.patterns.steps import dropped, waiters
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
-from pycluster.client.patterns.steps.steps import Send
+from pycluster.client.patterns.steps.steps import WaitForEvent, blocking_request, read_request
 from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, PROBE_BUDGET, CircuitBreaker
 from pycluster.client.routing.router import Router
+from pycluster.runtime import clock
 
 REFUSED = ConnectionFailedError(Address("a", 1), "refused")
+SILENCE = DeadlineExceededError("the reply", Address("a", 1), maybe_executed=True)
 POOL_TIMEOUT = DeadlineExceededError(FREE_CONNECTION, Address("a", 1), maybe_executed=False)
 
 
@@ -78,21 +80,85 @@ def test_local_timeout_admits_nobody_and_leaves_the_breaker_closed() -> None:
     assert next(lock.acquire())
 
 
+class Queue:
+    """The callers of one lock, with a simulated clock. Each caller is a generator that has started."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now_ms = 0
+        monkeypatch.setattr(clock, "monotonic_ms", lambda: self.now_ms)
+        self.breaker = CircuitBreaker(Router((), ClientOptions(), random.Random(1)))
+        self.waiters = Waiters(ThreadEvent, ClientOptions(timeout_s=5), monotonic_ms=clock.monotonic_ms)
+
+    def join(self, outage: InOutage = "raise", wait_s: float = 60) -> tuple[Any, Any]:
+        """Return a new caller and its first step."""
+        steps = LockSteps("a", 10, wait_s, 1, self.waiters, OutagePolicy(self.breaker, outage)).acquire()
+        return steps, next(steps)
+
+
+@pytest.fixture
+def queue(monkeypatch: pytest.MonkeyPatch) -> Queue:
+    return Queue(monkeypatch)
+
+
 @pytest.mark.parametrize("outage", ["allow", "raise"])
-def test_queued_callers_stop_waiting_when_the_first_caller_finds_an_outage(outage: InOutage) -> None:
-    lock = make_lock_steps(outage)
-    first, *queued = (lock.acquire(60_000) for _ in range(4))
-    next(first)
-    waits: list[Any] = [next(steps) for steps in queued]
+def test_queued_callers_stop_waiting_when_the_first_caller_finds_an_outage(
+    queue: Queue, outage: InOutage
+) -> None:
+    (first, _), *queued = (queue.join(outage) for _ in range(4))
     with pytest.raises((StopIteration, ConnectionFailedError)):
         first.throw(REFUSED)
-    for steps, wait in zip(queued, waits, strict=True):
+    for steps, wait in queued:
         assert wait.event.is_set()
-        if outage == "raise":
-            assert isinstance(steps.send(True), Send)
-        else:
-            with pytest.raises(StopIteration):
-                steps.send(True)
+        with pytest.raises(ConnectionFailedError if outage == "raise" else StopIteration):
+            steps.send(True)
+
+
+def test_queued_caller_neither_skips_a_head_with_a_hung_node_nor_waits_for_its_cleanup(queue: Queue) -> None:
+    (first, _), (second, _) = queue.join(), queue.join()
+    queue.now_ms = 5_900
+    assert isinstance(second.send(False), WaitForEvent)
+    assert first.throw(SILENCE).cleanup
+    with pytest.raises(DeadlineExceededError) as caught:
+        second.send(True)
+    assert not caught.value.is_local
+
+
+def test_caller_that_arrives_during_an_outage_waits_for_the_rest_of_its_timeout(queue: Queue) -> None:
+    first, _ = queue.join()
+    queue.now_ms = 3_000
+    late, _ = queue.join()
+    queue.now_ms = 5_000
+    first.throw(SILENCE)
+    assert late.send(True).hurry.limit_ms == 3_000
+    assert late.send(None).request.args[0].startswith("EVAL")
+
+
+def test_fail_fast_caller_does_not_queue_behind_a_caller_that_waits_for_a_failover(queue: Queue) -> None:
+    callers = queue.join("raise"), queue.join("allow")
+    assert [step.hurry for _, step in callers] == [None, NORMAL_BUDGET]
+
+
+def test_caller_whose_wait_ends_in_the_queue_reads_before_it_writes(queue: Queue) -> None:
+    _first, (second, _) = queue.join(), queue.join(wait_s=1)
+    queue.now_ms = 1_000
+    assert second.send(False).request.args[0] == "GET"
+
+
+@pytest.mark.parametrize("is_fail_fast", [False, True])
+def test_failed_poll_is_an_outage_only_for_a_fail_fast_caller(
+    queue: Queue, monkeypatch: pytest.MonkeyPatch, is_fail_fast: bool
+) -> None:
+    monkeypatch.setattr(waiters, "BLOCKED_MAX", 0)
+    blocking, probe = blocking_request("BLPOP", "k", 1, key="k", block_ms=1_000), read_request("GET", "k")
+    steps: Any = queue.waiters.wait_for_change(blocking, probe, is_fail_fast=is_fail_fast)
+    next(steps)
+    assert steps.send(None).requests == [probe]
+    if is_fail_fast:
+        with pytest.raises(DeadlineExceededError):
+            steps.send([SILENCE])
+    else:
+        own_read = steps.send([SILENCE])
+        assert (own_read.request, own_read.hurry) == (probe, None)
 
 
 def test_late_reply_that_confirms_the_holder_is_not_a_lost_lock() -> None:
