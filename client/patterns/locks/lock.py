@@ -5,8 +5,7 @@ from __future__ import annotations
 import logging
 import types
 import weakref
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import Callable
 from typing import Any, Final, TypeVar, cast
 
 import anyio
@@ -175,10 +174,30 @@ def stop_renewal(held: Held) -> None:
     RENEWER.stop(held)
 
 
+class _AsyncBlock:
+    """An ``async with`` block, whose task group runs the renewal and is cancelled if the lock is lost."""
+
+    def __init__(self, held: Held) -> None:
+        self.held, self.generation, self.task_id = held, fork_generation(), anyio.get_current_task().id
+        self.group, self.renewal = anyio.create_task_group(), anyio.CancelScope()
+
+    async def close(self, error: BaseException | None) -> bool:
+        """Stop the renewal. Return whether ``error`` is more than the block's own cancellation."""
+        self.renewal.cancel()
+        if self.task_id != anyio.get_current_task().id:
+            return error is not None  # only the entering task can exit a task group
+        if isinstance(error, anyio.get_cancelled_exc_class()):
+            return not await self.group.__aexit__(type(error), error, error.__traceback__)
+        self.group.cancel_scope.cancel()
+        await self.group.__aexit__(None, None, None)  # the task group would wrap the error
+        return error is not None
+
+
 class AsyncLock:
     """Async version of :class:`Lock`.
 
-    If the lock is lost or expires, the ``async with`` block is cancelled and raises LockLostError.
+    If the lock is lost or expires, the ``async with`` block is cancelled and raises LockLostError. If another
+    task continues the block, that task is not cancelled, and gets the error when it exits the block.
     """
 
     def __init__(
@@ -196,7 +215,7 @@ class AsyncLock:
         policy = OutagePolicy.from_mode(cluster, outage)
         self._steps = LockSteps(name, ttl, wait, wait_slice_s, self._driver.waiters, policy)
         self._auto_renew = renew
-        self._blocks: dict[int, AbstractAsyncContextManager[Held]] = {}
+        self._blocks: list[_AsyncBlock] = []
 
     async def acquire(self) -> Held:
         """Acquire the lock for ``ttl``. Raises LockTimeoutError if another caller still holds it after
@@ -214,45 +233,48 @@ class AsyncLock:
         await self._driver.run(self._steps.release(held))
 
     async def __aenter__(self) -> Held:
-        block = self._hold()
-        held = await block.__aenter__()
-        self._blocks[anyio.get_current_task().id] = block
+        held = await self._acquire_for_block()
+        try:
+            block = _AsyncBlock(held)
+            await block.group.__aenter__()
+        except BaseException:
+            await self._release_quietly(held)
+            raise
+        self._blocks.append(block)
+        if self._auto_renew:
+            block.group.start_soon(self._renew_block, block)
         return held
 
     async def __aexit__(self, *exc_info: Any) -> None:
-        await self._blocks.pop(anyio.get_current_task().id).__aexit__(*exc_info)
+        if not self._blocks:
+            raise LockError(self._steps.name, "has no block to exit")
+        # Only the newest block can hold the lock, so a task that has entered none takes the oldest.
+        own = [block for block in self._blocks if block.task_id == anyio.get_current_task().id]
+        block = own[-1] if own else self._blocks[0]
+        self._blocks.remove(block)
+        has_failed = True
+        try:
+            has_failed = await block.close(exc_info[1] if exc_info else None)
+        finally:
+            if block.generation == fork_generation():  # a forked child leaves the lock to its parent
+                await (self._release_quietly if has_failed else self.release)(block.held)
 
     async def _acquire_for_block(self) -> Held:
         return await self.acquire()
 
-    @asynccontextmanager
-    async def _hold(self) -> AsyncIterator[Held]:
-        held, generation = await self._acquire_for_block(), fork_generation()
-        error: BaseException | None = None
+    async def _release_quietly(self, held: Held) -> None:
+        """Release the lock without masking the exception that is being handled."""
         try:
-            async with anyio.create_task_group() as group:
-                if self._auto_renew:
-                    group.start_soon(self._renew_loop, held, group.cancel_scope)
-                try:
-                    yield held
-                except anyio.get_cancelled_exc_class():
-                    raise
-                except BaseException as exc:  # re-raised outside the task group, which would wrap it
-                    error = exc
-                group.cancel_scope.cancel()
-        except BaseException as exc:
-            error = exc
-        try:
-            if generation == fork_generation():  # a forked child leaves the lock to its parent
-                await self.release(held)
+            await self.release(held)
         except LockLostError as exc:
-            if error is None:
-                raise
             log.warning("%s", exc)
-        if error is not None:
-            raise error
 
-    async def _renew_loop(self, held: Held, block: anyio.CancelScope) -> None:
+    async def _renew_block(self, block: _AsyncBlock) -> None:
+        with block.renewal:
+            await self._renew_until_lost(block.held)
+            block.group.cancel_scope.cancel()
+
+    async def _renew_until_lost(self, held: Held) -> None:
         pause_s = interval_s = self._steps.ttl_ms / RENEWALS_PER_TTL / 1_000
         margin_s = self._steps.ttl_ms / 1_000 - interval_s
         while not held.lost:
@@ -270,4 +292,3 @@ class AsyncLock:
                     pause_s = interval_s / RETRIES_PER_INTERVAL
             if validity.cancelled_caught and clock.monotonic_ms() >= held.until_ms:
                 held.lost = True
-        block.cancel()

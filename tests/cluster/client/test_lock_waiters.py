@@ -1,5 +1,7 @@
 """Callers that wait for a lock or a load: their order, their connections, and the holder's renewal."""
 
+import asyncio
+import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -183,6 +185,23 @@ def test_lock_expires_after_its_thread_has_exited(pycluster_cluster: LocalCluste
         thread.start()
         thread.join()
         lock.acquire()
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_another_task_can_exit_the_block(pycluster_cluster: LocalCluster, is_lost: bool) -> None:
+    async def main() -> None:
+        async with AsyncCluster(*pycluster_cluster.address) as cluster:
+            lock = AsyncLock(cluster, f"other-task:{is_lost}", ttl=600)
+            held = await asyncio.create_task(lock.__aenter__())
+            (renewal,) = (one for one in asyncio.all_tasks() if "_renew_block" in one.get_name())
+            if is_lost:
+                await cluster.delete(held.name)
+            with pytest.raises(LockLostError) if is_lost else contextlib.nullcontext():
+                await lock.__aexit__(None, None, None)
+            assert not await cluster.exists(held.name)
+            assert (await asyncio.wait([renewal], timeout=60))[0]
+
+    asyncio.run(main())
 
 
 def test_background_renewal_detects_a_lost_lock(pycluster_cluster: LocalCluster) -> None:
