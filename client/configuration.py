@@ -20,6 +20,12 @@ REDIS_PY_ALIASES: Final = {
 }
 """Maps redis-py's setting names to ours."""
 
+_REPLACEMENTS: Final = {
+    "CONNECTION_POOL_KWARGS": "move its settings into OPTIONS, as pool_size_max (for max_connections), "
+    "timeout_s, connect_timeout_s, retries_max and the ssl_* options",
+}
+"""The advice for unsupported settings of other clients."""
+
 _OPTION_NAMES: Final = frozenset(field.name for field in attrs.fields(ClientOptions) if field.init)
 
 
@@ -108,7 +114,8 @@ def _translate_settings(settings: dict[str, Any]) -> dict[str, Any]:
     for name, value in settings.items():
         option_name = REDIS_PY_ALIASES.get(name, name)
         if option_name not in _OPTION_NAMES:
-            raise TypeError(f"unknown client argument {name!r}")
+            advice = f": {_REPLACEMENTS[name]}" if name in _REPLACEMENTS else ""
+            raise TypeError(f"unknown client argument {name!r}{advice}")
         if option_name in options or (option_name != name and option_name in settings):
             raise UsageError(f"{name} is an alias of {option_name}: specify only one of them")
         if value is not None or option_name == name:

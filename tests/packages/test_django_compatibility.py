@@ -21,6 +21,7 @@ from django.test.utils import override_settings
 from django_redis.cache import RedisCache  # type: ignore[import-untyped]
 
 from pycluster.client.errors import ClusterError
+from pycluster.client.options import Settings
 from pycluster.client.patterns import LockError
 from pycluster.client.patterns.django import ClusterCache
 
@@ -283,7 +284,7 @@ def test_options_are_parsed_from_strings():
     )
     options = numbers._client.options
     assert (options.timeout_s, options.pool_size_max, numbers._values.values.compress_above) == (2.5, 7, 9)
-    for text in ("False", "0", "off", ""):
+    for text in ("False", "0", "off"):
         cache = backend(
             **dict.fromkeys(("IGNORE_EXCEPTIONS", "enabled", "near_cache", "ssl", "retry_lost_writes"), text)
         )
@@ -296,6 +297,23 @@ def test_options_are_parsed_from_strings():
             assert not backend()._ignore_exceptions
     with pytest.warns(RuntimeWarning, match="enabled as true"):
         assert backend(enabled="perhaps").enabled
+
+
+@pytest.mark.parametrize("scheme", ["redis", "rediss"])
+def test_empty_string_selects_the_default_of_every_option(scheme):
+    def state(options):
+        cache = ClusterCache(f"{scheme}://127.0.0.1:1", {"OPTIONS": options})
+        client = cache._client.options
+        return cache.enabled, cache.near_cache, cache._cache_options, client, bool(client.ssl_context)
+
+    own = ["enabled", "ignore_exceptions", "IGNORE_EXCEPTIONS", "near_cache", "serializer", "verify_hits"]
+    for name in (*own, *Settings.__annotations__):
+        assert state({name: ""}) == state({}), name
+
+
+def test_error_for_connection_pool_kwargs_names_the_replacement():
+    with pytest.raises(TypeError, match="pool_size_max"):
+        ClusterCache("redis://127.0.0.1:1", {"OPTIONS": {"CONNECTION_POOL_KWARGS": {}}}).get("k")
 
 
 @pytest.mark.parametrize(

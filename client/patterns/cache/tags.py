@@ -17,6 +17,7 @@ import attrs
 from pycluster.client.errors import NoPermissionError, UsageError, raise_first_error
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies
 from pycluster.client.patterns.freshness.tracker import raise_errors
+from pycluster.client.patterns.steps.dropped import drop_failed
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH, create_versions
 from pycluster.client.protocol.request import KeyReads, PackedRead, packed_read
@@ -142,11 +143,13 @@ class Tags:
         # start.
         return self.encode_versions(replies[len(requests) :]) or self.variant + INVALID_VERSION + b"-\n"
 
-    def invalidate(self) -> Steps[None]:
-        """Invalidate all values that have any of these tags."""
-        raise_first_error(
-            (yield SendAll([write_request("UNLINK", key, repeatable=True) for key in self.keys]))
-        )
+    def invalidate(self, fail_open: bool = False) -> Steps[None]:
+        """Invalidate all values that have any of these tags.
+
+        With ``fail_open``, the invalidations that an outage prevents are counted as dropped.
+        """
+        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in self.keys])
+        raise_first_error(drop_failed(replies) if fail_open else replies)
 
 
 def tags_in(prefix: str, encoded: bytes) -> Tags:

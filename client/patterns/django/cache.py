@@ -404,7 +404,7 @@ class ClusterCache(CachingBackend):
             key: The lock's name.
             version: The key version, as for cached values.
             timeout: The maximum time the lock is held. If None, it is renewed until it is released, or until
-                the thread or process that holds it exits.
+                its acquiring task or thread has finished and no other caller can release it.
             blocking_timeout: How long to wait for the lock, or None for no limit. ``acquire()`` then raises
                 LockTimeoutError, unlike in django-redis. ``acquire(blocking_timeout=...)`` returns False.
             outage: The behaviour while the cluster is unavailable: "allow" continues without the lock,
@@ -430,7 +430,10 @@ class ClusterCache(CachingBackend):
         thread_local: bool = True,
         **others: Any,
     ) -> AsyncCacheLock:
-        """Like :meth:`lock`, but for an ``async with`` block."""
+        """Like :meth:`lock`, but for ``async with``, or for ``await lock.acquire()``.
+
+        The lock's ``owned()`` is not awaited. It is only a local check, which misses a recent deletion.
+        """
         name = self.make_and_validate_key(key, version=version)
         settings = lock_settings(timeout, blocking_timeout, others)
         return AsyncCacheLock(

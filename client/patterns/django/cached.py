@@ -82,12 +82,14 @@ class CachingBackend(Backend):
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
         invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        self._run("", self._values.invalidate(invalid), None, len(invalid.keys))
+        self._run("", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys))
 
     async def ainvalidate(self, tag: str, *tags: str) -> None:
         """Async version of :meth:`invalidate`."""
         invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        await self._arun("", self._values.invalidate(invalid), None, len(invalid.keys))
+        await self._arun(
+            "", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys)
+        )
 
 
 class DjangoCached(DecoratedFunction, Generic[P, R]):

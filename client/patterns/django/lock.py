@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import warnings
+import weakref
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any, Final
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
+from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
@@ -23,6 +26,7 @@ LOCK_TTL_DEFAULT_S: Final = 10.0
 _WAIT_S_MAX: Final = SECONDS_MAX - 1
 
 _thread_state: Final = ThreadLocal()
+_task_locks: Final[weakref.WeakKeyDictionary[asyncio.Task[Any], set[Held]]] = weakref.WeakKeyDictionary()
 
 
 def lock_settings(timeout: Any, blocking_timeout: Any, others: Mapping[str, Any]) -> dict[str, Any]:
@@ -40,6 +44,18 @@ def lock_settings(timeout: Any, blocking_timeout: Any, others: Mapping[str, Any]
 
 def _wait_s(blocking_timeout: Any) -> float:
     return min(max(to_seconds(blocking_timeout), 0), _WAIT_S_MAX)
+
+
+def _callers_locks() -> set[Held]:
+    """Return the set that keeps acquisitions alive until the current task, or else thread, has finished."""
+    if asyncio_loop() is None or (task := asyncio.current_task()) is None:
+        if not hasattr(_thread_state, "locks"):
+            _thread_state.locks = set()
+        locks: set[Held] = _thread_state.locks
+        return locks
+    if task not in _task_locks:
+        task.add_done_callback(lambda done: _task_locks.pop(done, None))
+    return _task_locks.setdefault(task, set())
 
 
 class _Ownership:
@@ -91,17 +107,20 @@ class _Ownership:
     def renew_until_released(self, held: Held) -> None:
         """Renew a lock that has no timeout, even if the caller drops the lock object.
 
-        The renewal ends when ``held`` becomes garbage, so the calling thread keeps a reference.
+        The renewal ends when ``held`` becomes garbage: the acquiring task or thread has finished, and no
+        caller can release the lock through the lock object or through ``held``.
         """
         if self._renewing_client is not None and held.owner:
-            _thread_state.locks = {held, *filter(_is_valid, getattr(_thread_state, "locks", ()))}
+            locks = _callers_locks()
+            locks -= {one for one in locks if not _is_valid(one)}  # lost, or released by another caller
+            locks.add(held)
             start_renewal(self._renewing_client, self._steps, held)
 
     def end(self, held: Held | None) -> None:
         """Stop renewing an acquisition, by default the current one, and forget it."""
         if (held := held or self.held) is not None:
             stop_renewal(held)
-            getattr(_thread_state, "locks", set()).discard(held)
+            _callers_locks().discard(held)
             if self.held is held:
                 self._record.held = None
 
@@ -198,7 +217,7 @@ class CacheLock(Lock):
 
 
 class AsyncCacheLock(AsyncLock):
-    """Async version of :class:`CacheLock`, for an ``async with`` block or for use by a single task.
+    """Async version of :class:`CacheLock`, whose object must not be shared by competing tasks.
 
     Outside a block, ``blocking_client`` renews the lock, so that the renewal needs no task.
     """

@@ -53,6 +53,11 @@ _TEXT_PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
     "verify_hits": float,
 }
 """The parsers for options that arrive as strings, as they do from environment variables."""
+_NEAR_PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
+    **dict.fromkeys(("size", "bytes_max", "hot_reads"), int),
+    "bound": float,
+    "functions": parse_bool,
+}
 _PARSED_MAX: Final = 256
 
 _parsed: Final[dict[str, CacheOptions]] = {}
@@ -93,6 +98,8 @@ def _parse(location: object, key_prefix: str, given: Mapping[str, Any]) -> Cache
     verify_hits = validate_share(settings.pop("verify_hits", 0.0))
     ignore_exceptions = settings.pop("ignore_exceptions", None)
     near_option = settings.pop("near_cache", None)
+    if isinstance(near_option, Mapping):
+        near_option = {name: _parse_near_text(name, one) for name, one in near_option.items() if one != ""}
     config = ClientConfig(split_location(location), settings)
     values = PlainValues(codec, tag_prefix=f"{key_prefix}:")  # tags apply to all versions of the keys
     if near_option not in (None, False):
@@ -110,10 +117,19 @@ def _parse(location: object, key_prefix: str, given: Mapping[str, Any]) -> Cache
 def _is_unset(name: str, value: object) -> bool:
     """Return whether a value selects an option's default, or leaves the option to the URL."""
     if name == "IGNORE_EXCEPTIONS":
-        return value is None
+        return value in (None, "")
     if name in _OPTION_ALIASES or name in ("username", "password"):
         return not value
-    return value == "" and _TEXT_PARSERS.get(name) in (int, float)
+    return value == ""
+
+
+def _parse_near_text(name: str, value: Any) -> Any:
+    if name not in _NEAR_PARSERS or not isinstance(value, str):
+        return value
+    try:
+        return _NEAR_PARSERS[name](value)
+    except ValueError as exc:
+        raise UsageError(f"invalid value for the near_cache's {name}: {exc}") from exc
 
 
 def parse_text(name: str, value: Any) -> Any:

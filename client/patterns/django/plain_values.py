@@ -28,7 +28,7 @@ from pycluster.client.patterns.locks.shared_names import (
     release_deleted_lock,
 )
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.patterns.steps.dropped import drop_failed
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
@@ -203,10 +203,10 @@ class PlainValues:
         """Return the current versions of tags, for :meth:`add`. Raises UsageError for an invalid name."""
         return Tags.of(self.tag_prefix, tags or ()).ensure_versions(_tag_ttl_ms(ttl_ms))
 
-    def invalidate(self, tags: Tags) -> Steps[None]:
+    def invalidate(self, tags: Tags, fail_open: bool) -> Steps[None]:
         """Invalidate all values that have any of these tags."""
         try:
-            yield from tags.invalidate()
+            yield from tags.invalidate(fail_open)
         finally:
             drop_copies(tags.keys)
 
@@ -412,12 +412,7 @@ class PlainValues:
         finally:
             drop_copies(keys)
         counts: list[Any] = replies[len(reads) :]
-        if fail_open:
-            for index, reply in enumerate(counts):
-                if isinstance(reply, ClusterError) and assess_failure(reply).falls_back:
-                    record_dropped(1, reply)
-                    counts[index] = 0
-        raise_first_error(counts)
+        raise_first_error(drop_failed(counts) if fail_open else counts)
         if reads:
             yield from free_parts(keys, replies[: len(reads)])
         return counts

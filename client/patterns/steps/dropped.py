@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import _thread
 import logging
-from typing import Final
+from typing import Any, Final
 
+from pycluster.client.errors import ClusterError
 from pycluster.client.forks import after_fork, check_fork
+from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -35,6 +37,15 @@ def dropped_invalidations() -> int:
     """
     check_fork()
     return _DROPS.count
+
+
+def drop_failed(replies: list[Any]) -> list[Any]:
+    """Count the deletions that an outage has prevented, and replace their errors in ``replies`` by 0."""
+    for index, reply in enumerate(replies):
+        if isinstance(reply, ClusterError) and assess_failure(reply).falls_back:
+            record_dropped(1, reply)
+            replies[index] = 0
+    return replies
 
 
 def record_dropped(count: int, cause: Exception | str) -> None:

@@ -8,20 +8,21 @@ import sys
 import threading
 import time
 import uuid
+import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import psutil
 import pytest
-from asgiref.sync import async_to_sync
+from asgiref.sync import async_to_sync, sync_to_async
 from client_servers.django_backend import url
 from client_servers.interruptions import interrupt
 from support.ports import free_port
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.client.errors import FREE_CONNECTION, DeadlineExceededError
+from pycluster.client.errors import FREE_CONNECTION, ClusterDownError, DeadlineExceededError
 from pycluster.client.patterns import dropped_invalidations
 from pycluster.client.patterns.django import ClusterCache, lock
 from pycluster.client.patterns.steps.renewer import RENEWER
@@ -67,20 +68,67 @@ def is_renewed(held: Any) -> bool:
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_lock_without_timeout_is_renewed_until_its_thread_exits(cache: ClusterCache, is_async: bool) -> None:
-    async def acquire() -> bool:
-        return bool(await cache.alock("job").acquire())
+def test_lock_without_timeout_is_renewed_until_its_holder_exits(cache: ClusterCache, is_async: bool) -> None:
+    async def hold_in_task() -> None:
+        assert await cache.alock("job").acquire()
+        outlast_ttl()
 
     def hold() -> None:
-        assert asyncio.run(acquire()) if is_async else cache.lock("job").acquire()
+        assert cache.lock("job").acquire()
+        outlast_ttl()
+
+    def outlast_ttl() -> None:
         gc.collect()
         end_s = time.monotonic() + 1.2 * LOCK_TTL_S
         wait_until(lambda: not cache.lock("job").locked() or time.monotonic() > end_s, "the first TTL's end")
         assert not cache.lock("job").acquire(blocking=False)
 
     with ThreadPoolExecutor(1) as holder:
-        holder.submit(hold).result()
+        holder.submit(lambda: asyncio.run(hold_in_task()) if is_async else hold()).result()
     wait_until(lambda: not cache.lock("job").locked(), "the lock's expiry")
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_renewal_ends_with_the_task_that_has_dropped_its_lock(
+    cache: ClusterCache, is_async: bool, is_cancelled: bool
+) -> None:
+    references: list[Any] = []
+
+    async def hold(acquired: asyncio.Event, finish: asyncio.Event) -> None:
+        references.append(
+            weakref.ref(await cache.alock("job").acquire() if is_async else cache.lock("job").acquire())
+        )
+        acquired.set()
+        await finish.wait()
+
+    async def main() -> None:
+        acquired, finish = asyncio.Event(), asyncio.Event()
+        task = asyncio.create_task(hold(acquired, finish))
+        await acquired.wait()
+        gc.collect()
+        assert is_renewed(references[0]())
+        task.cancel() if is_cancelled else finish.set()
+        await asyncio.wait([task])
+        gc.collect()
+        assert references[0]() is None
+
+    asyncio.run(main())
+
+
+def test_lock_object_keeps_the_lock_that_a_finished_task_or_thread_has_acquired(cache: ClusterCache) -> None:
+    async def main() -> None:
+        one, two, three = cache.alock("one"), cache.alock("two"), cache.lock("three", thread_local=False)
+        await asyncio.gather(one.acquire(), asyncio.wait_for(two.acquire(), 60))
+        with ThreadPoolExecutor(1) as executor:
+            await sync_to_async(three.acquire, thread_sensitive=False, executor=executor)()
+        gc.collect()
+        assert all(is_renewed(job._ownership.held) for job in (one, two, three))
+        await one.release()
+        await two.release()
+        three.release()
+
+    asyncio.run(main())
 
 
 def test_lock_without_blocking_timeout_waits_without_a_limit(cache: ClusterCache) -> None:
@@ -197,6 +245,15 @@ def test_local_timeout_is_suppressed_but_admits_nobody(
     with pytest.raises(DeadlineExceededError):
         cache.lock("job", outage="allow").acquire()
     assert (dropped_invalidations() - drops, cache._client.breaker.is_open) == (1, False)
+
+
+def test_partly_failed_invalidation_counts_only_the_dropped_tags(
+    cache: ClusterCache, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Cluster, "run_each", lambda *_: [1, ClusterDownError("CLUSTERDOWN"), 0])
+    drops = dropped_invalidations()
+    cache.invalidate("red", "green", "blue")
+    assert dropped_invalidations() - drops == 1
 
 
 def test_deletions_that_an_outage_drops_are_counted() -> None:

@@ -344,12 +344,21 @@ def test_copy_of_a_hung_primary_expires_at_the_bound_and_async_callers_get_copie
         5,
         {"ttl": 1},
         {"size": 0},
-        {"size": "1"},
+        {"size": "many"},
         {"bound": None},
         {"bytes_max": 0},
-        {"functions": "no"},
+        {"functions": "perhaps"},
     ],
 )
 def test_invalid_option_is_rejected(pycluster_cluster, option):
     with pytest.raises(UsageError, match=r"near_cache|size|bound"):
         backend(pycluster_cluster.url, near_cache=option)
+
+
+def test_settings_are_parsed_from_strings(pycluster_cluster):
+    texts = {"size": "1000", "bytes_max": "", "hot_reads": "3", "bound": "2.5", "functions": "true"}
+    values = {"size": 1_000, "hot_reads": 3, "bound": 2.5, "functions": True}
+    parsed, given = (
+        ClusterCache(pycluster_cluster.url, {"OPTIONS": {"near_cache": one}}) for one in (texts, values)
+    )
+    assert parsed.near_cache is given.near_cache
