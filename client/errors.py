@@ -40,6 +40,8 @@ from pycluster.client.address import UNKNOWN_HOST, Address
 
 FREE_CONNECTION: Final = "a free connection"
 """The value of ``DeadlineExceededError.waited_for`` when the connection pool was exhausted."""
+NOT_RESPONDING: Final = "the node is not responding"
+"""The ``reason`` of a connection that was given up because of its node's silence."""
 UNREACHABLE: Final = "the node's host is unreachable"
 """The value of ``ConnectionLostError.reason`` when the peer has stopped acknowledging packets."""
 

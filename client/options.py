@@ -92,7 +92,7 @@ class ClientOptions:
         connect_timeout_s: The timeout for each round trip of opening a connection. It excludes the DNS
             lookup. An open connection survives a network fault of this duration.
         pool_size_max: The maximum number of connections per node. If all are in use, callers wait in order of
-            arrival until their timeout expires. Blocking commands have a second pool of this size.
+            arrival until their timeout expires. Blocking commands use additional connections, and never wait.
         retries_max: The maximum number of retries when a node is unreachable or loading, the cluster is
             down, or nodes redirect to each other.
         retry_lost_writes: Also retry non-idempotent writes (INCR, LPUSH, ...) whose reply was lost and that

@@ -27,11 +27,12 @@ class TimeLimit:
     """The limits of a call, or of one of its steps. Treat it as immutable.
 
     Attributes:
-        start_ms: The start of the call, plus the time that failing nodes have already used up.
+        start_ms: The start of the call.
         silence_ms: How long a node may be silent.
         end_ms: The time at which the call's timeout expires.
         is_fail_fast: Whether the caller has a fallback, and so leaves a queue during an outage.
         block_ms: The part of ``silence_ms`` for which the commands themselves may block.
+        spent_ms: The silence and backoff of earlier steps.
     """
 
     start_ms: int
@@ -39,6 +40,7 @@ class TimeLimit:
     end_ms: int
     is_fail_fast: bool = False
     block_ms: int = 0
+    spent_ms: int = 0
 
     @classmethod
     def until(cls, end_ms: int) -> TimeLimit:
@@ -65,23 +67,28 @@ class TimeLimit:
 
     def for_step(self, silence_ms: int, block_ms: int = 0) -> TimeLimit:
         """Return the limit of a step that tolerates another length of silence."""
-        return TimeLimit(self.start_ms, max(1, silence_ms), self.end_ms, self.is_fail_fast, block_ms)
+        return TimeLimit(
+            self.start_ms, max(1, silence_ms), self.end_ms, self.is_fail_fast, block_ms, self.spent_ms
+        )
 
     def after_silence(self, silent_ms: int) -> TimeLimit:
         """Return the limit that remains after ``silent_ms`` of silence or backoff."""
-        silence_ms = max(1, self.silence_ms - silent_ms)
-        return TimeLimit(self.start_ms + silent_ms, silence_ms, self.end_ms, self.is_fail_fast, self.block_ms)
+        silence_ms, spent_ms = max(1, self.silence_ms - silent_ms), self.spent_ms + silent_ms
+        return TimeLimit(self.start_ms, silence_ms, self.end_ms, self.is_fail_fast, self.block_ms, spent_ms)
+
+    def is_local(self, silent_ms: int) -> bool:
+        """Return whether a timeout after ``silent_ms`` of silence is local.
+
+        It is if the end of the call has cut the wait short, unless nodes were silent for most of the call.
+        """
+        half_ms = max(1, (self.end_ms - self.start_ms + self.block_ms) // 2)
+        return silent_ms < min(self.silence_ms, half_ms - self.spent_ms)
 
     def timeout_error(
         self, waited_for: str, address: Address | None, silent_ms: int, *, maybe_executed: bool
     ) -> DeadlineExceededError:
-        """Return the error of a wait that has timed out after ``silent_ms`` of silence.
-
-        If the end of the call has cut the wait short, the timeout is local, unless the node was silent for
-        most of the call.
-        """
-        half_ms = max(1, (self.end_ms - self.start_ms + self.block_ms) // 2)
-        is_local = silent_ms < min(self.silence_ms, half_ms)
+        """Return the error of a wait that has timed out after ``silent_ms`` of silence."""
+        is_local = self.is_local(silent_ms)
         error = DeadlineExceededError(waited_for, address, maybe_executed=maybe_executed, is_local=is_local)
         error._silent_ms = max(0, silent_ms)
         return error

@@ -20,7 +20,7 @@ class Call(CallTimer):
         payload: The encoded command.
         binary: Whether strings in the reply are left as bytes.
         repeatable: Whether the command is safe to retry even if it may have been executed.
-        is_blocking: Whether the command may block on the server.
+        is_blocking: Whether the call uses the pool for blocking commands.
         waiter: The object that the calling task waits on. Set by a multiplexed connection.
     """
 

@@ -20,7 +20,6 @@ from pycluster.client.errors import (
     FREE_CONNECTION,
     ClusterError,
     ConnectionFailedError,
-    DeadlineExceededError,
 )
 from pycluster.client.events import Reconnected
 from pycluster.client.protocol.resp import Argument
@@ -43,12 +42,16 @@ class _Waiter:
 class AsyncConnectionPool:
     """A LIFO pool of at most ``pool_size_max`` connections. Use it from one event loop only.
 
+    If it ``is_unbounded``, that number limits only the idle connections, so that no caller waits.
+
     Attributes:
         silence: The node's silence, as the holders of the connections have measured it.
     """
 
-    def __init__(self, address: Address, router: Router, spares: SpareConnections) -> None:
-        self.address, self.silence = address, PoolSilence()
+    def __init__(
+        self, address: Address, router: Router, spares: SpareConnections, *, is_unbounded: bool
+    ) -> None:
+        self.address, self.silence, self._is_unbounded = address, PoolSilence(), is_unbounded
         self._router, self._options, self._spares = router, router.options, spares
         self._waiters: deque[_Waiter] = deque()
         self._entries: PoolEntries[AsyncConnection] = PoolEntries(
@@ -73,7 +76,10 @@ class AsyncConnectionPool:
             AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
         """
         if self._waiters or not self._entries.try_acquire(borrowed):
-            await self._wait(borrowed, timer)
+            if self._is_unbounded:
+                self._entries.grow(borrowed)
+            else:
+                await self._wait(borrowed, timer)
         if self._closed:
             raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry, now_ms = borrowed[0], monotonic_ms()
@@ -124,13 +130,14 @@ class AsyncConnectionPool:
             while not waiter.served.is_set():
                 with anyio.move_on_after(min(timer.end_ms - monotonic_ms(), SHORT_WAIT_MS) / 1_000):
                     await waiter.served.wait()
-                is_silent = self.silence.since(earlier_silence_ms) >= timer.limit_ms
+                timer.silent_ms = self.silence.since(earlier_silence_ms)
                 has_outage = not is_probe and self._router.has_outage(self.address)
-                if timer.is_fail_fast and (is_silent or has_outage):
+                if timer.is_fail_fast and (timer.silent_ms >= timer.limit_ms or has_outage):
                     timer.charge(timer.limit_ms)  # so that it is not retried
                     raise ConnectionFailedError(self.address, "the node is unavailable")
                 if monotonic_ms() >= timer.end_ms:
-                    raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
+                    waited_for = FREE_CONNECTION if timer.is_local else "an unavailable node"
+                    raise timer.timeout_error(waited_for, self.address)
         except ClusterError:
             if borrowed:
                 self.release(borrowed)
@@ -138,6 +145,8 @@ class AsyncConnectionPool:
         finally:
             if not waiter.served.is_set():
                 self._waiters.remove(waiter)
+        timer.charge(timer.silent_ms)
+        timer.silent_ms = 0
 
     def _serve_waiters(self) -> None:
         while self._waiters and self._entries.try_acquire(self._waiters[0].borrowed):
@@ -149,6 +158,8 @@ class AsyncConnectionPool:
             self._entries.discard(borrowed)
         else:
             self._entries.release(borrowed)
+        if self._is_unbounded:
+            self._entries.shrink(self._options.pool_size_max)
 
     def discard(self, borrowed: AsyncBorrowed) -> None:
         """Close the borrowed connection, if any, so that it is not reused."""

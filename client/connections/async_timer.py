@@ -66,7 +66,7 @@ class CallTimer:
 
     def retry_deadline_ms(self, now_ms: int) -> int:
         """Return the time after which no retry starts."""
-        return min(self.end_ms, now_ms + self.limit_ms)
+        return min(self.end_ms, now_ms + max(0, self.limit_ms))
 
     def record_progress(self, now_ms: int) -> None:
         """End the current silence."""
@@ -85,15 +85,21 @@ class CallTimer:
         """Return whether the call has reached its deadline, or the silence its limit."""
         return now_ms >= self.end_ms or self.silent_ms >= self.limit_ms
 
-    def timeout_error(
-        self, waited_for: str, address: Address | None, *, maybe_executed: bool = False
-    ) -> DeadlineExceededError:
-        """Return the error of an expired timer. It is local unless the cluster has used most of the time.
+    @property
+    def is_local(self) -> bool:
+        """Whether a timeout would be local, which it is unless the cluster has used most of the time.
 
         The whole limit cannot be required: if it equals the timeout, the deadline always comes first.
         """
-        is_local = self.spent_ms + 2 * self.silent_ms <= self.limit_ms
-        return DeadlineExceededError(waited_for, address, maybe_executed=maybe_executed, is_local=is_local)
+        return self.spent_ms + 2 * self.silent_ms <= self.limit_ms
+
+    def timeout_error(
+        self, waited_for: str, address: Address | None, *, maybe_executed: bool = False
+    ) -> DeadlineExceededError:
+        """Return the error of an expired timer."""
+        return DeadlineExceededError(
+            waited_for, address, maybe_executed=maybe_executed, is_local=self.is_local
+        )
 
     async def wait(self, wait: Callable[[], Awaitable[object]], is_ready: Callable[[], object]) -> bool:
         """Wait for the node. Return False if the timer expires first.

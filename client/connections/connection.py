@@ -9,14 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pycluster.client.address import Address
-from pycluster.client.connections import tcp
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
 from pycluster.client.connections.dialing import TIMED_OUT, AddressInfo, Dialer, resolve, resolve_numeric
 from pycluster.client.connections.gevent_support import is_gevent_patched
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
-from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
+from pycluster.client.connections.readiness import READABLE, WRITABLE
 from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.connections.tcp import CAN_MIX_BLOCKING_CALLS, REACHABILITY_CHECK_MS
+from pycluster.client.connections.waiting import NodeWait, wait_briefly
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -30,7 +30,7 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.accelerator.pure.sockets import BlockingRecv
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
-from pycluster.client.time_limit import TimeLimit
+from pycluster.client.time_limit import SHORT_WAIT_MS, TimeLimit
 from pycluster.client.unix_sockets import own_address
 from pycluster.runtime import clock
 
@@ -57,8 +57,8 @@ class Connection(Channel):
     Attributes:
         raw_io: What the accelerator needs to send and receive: the descriptor, the parser's ``has_data`` and
             the TLS socket, if any. None unless the socket is open and in blocking mode.
-        silent_ms: The total length of all waits that have found no data.
-        pool_silence: Reports those waits to the callers that are queued for the connection's pool.
+        silent_ms: The total silence that has preceded the node's data.
+        pool_silence: Reports the silence to the callers that are queued for the connection's pool.
     """
 
     __slots__ = ("_blocking_recv", "pool_silence", "raw_io", "silent_ms")
@@ -220,7 +220,7 @@ class Connection(Channel):
         view = memoryview(payload)
         try:
             while (sent := sent + self.send_some(view[sent:])) < len(view):
-                self._wait(WRITABLE, limit, 0)
+                self._wait(WRITABLE, limit)
                 self.pool_silence.record_progress(clock.monotonic_ms())
         except BaseException:
             self.abort()  # the server would read the next command as part of this one
@@ -229,7 +229,7 @@ class Connection(Channel):
     def _read(self, binary: bool, limit: TimeLimit) -> Any:
         late_count = 0
         while (reply := self.next_reply(binary)) is INCOMPLETE:
-            late_count = self._receive_more(limit, 0, late_count)
+            late_count = self._receive_more(limit, late_count)
         return reply
 
     def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
@@ -255,66 +255,57 @@ class Connection(Channel):
         limit, late_count = TimeLimit.within(timeout_ms, block_ms=timeout_ms), 0
         try:
             while (message := self.next_push()) is None:
-                late_count = self._receive_more(limit, 0, late_count)
+                late_count = self._receive_more(limit, late_count)
         except DeadlineExceededError:
             return None
         return message
 
-    def read_replies(self, binary: bytes, replies: list[Any], limit: TimeLimit, silent_ms: int) -> None:
-        """Append one reply per byte of ``binary`` to ``replies``. The node has been silent for ``silent_ms``.
+    def receive_promptly(self) -> None:
+        """Receive what arrives within ``RECV_TIMEOUT_MS``, if that is possible without polling first.
 
-        Raises the same errors as :meth:`call`, leaving earlier replies in the list.
+        Raises the same errors as :meth:`receive`.
         """
-        if (replies or self._parser.has_data()) and self.next_replies(binary, replies):
-            return
-        if self._blocking_recv is not None and self.receive(
-            self._blocking_recv
-        ):  # cheaper than polling first
-            if self.next_replies(binary, replies):
-                return
-            silent_ms = 0
-        late_count = self._receive_more(limit, silent_ms, 0)
-        while not self.next_replies(binary, replies):
-            late_count = self._receive_more(limit, 0, late_count)
+        if self._blocking_recv is not None:
+            self.receive(self._blocking_recv)
 
-    def _receive_more(self, limit: TimeLimit, silent_ms: int, late_count: int) -> int:
+    def _receive_more(self, limit: TimeLimit, late_count: int) -> int:
         """Wait for data and receive it. Raises the same errors as :meth:`call`.
 
         `late_count` counts the receives after the end of the call. Returns the new count.
         """
         if late_count >= RECEIVES_PAST_DEADLINE_MAX:
             raise limit.timeout_error("the reply", self.address, 0, maybe_executed=True)
-        self._wait(READABLE, limit, silent_ms)
+        self._wait(READABLE, limit)
         self.receive()
         self.pool_silence.record_progress(now_ms := clock.monotonic_ms())
         return late_count + (now_ms >= limit.end_ms)
 
-    def _wait(self, events: int, limit: TimeLimit, silent_ms: int) -> None:
-        """Wait for ``events`` on the socket, whose peer has already been silent for ``silent_ms``.
+    def _wait(self, events: int, limit: TimeLimit) -> None:
+        """Wait for ``events`` on the socket.
 
         Raises:
             DeadlineExceededError: the limit has expired.
             ConnectionLostError: the peer is unreachable.
         """
-        interests, queued_bytes, start_ms = {self.fileno(): events}, 0, clock.monotonic_ms()
-        while not wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms, start_ms)):
-            if wait_ms <= 0:
-                is_sent = events == READABLE
-                waited_for = "the reply" if is_sent else "the command to be sent"
-                raise limit.timeout_error(waited_for, self.address, silent_ms, maybe_executed=is_sent)
-            self.silent_ms += wait_ms
-            silent_ms += wait_ms
-            # While the kernel's send queue shrinks, the node is still receiving the command.
-            previous_bytes, queued_bytes = queued_bytes, tcp.unacknowledged_bytes(self.raw_socket)
-            if queued_bytes < previous_bytes:
-                silent_ms = 0
-                self.pool_silence.record_progress(start_ms + wait_ms)
-            elif silent_ms > limit.block_ms:
-                self.pool_silence.count(start_ms, start_ms + wait_ms)
-            start_ms = clock.monotonic_ms()
-            if silent_ms >= REACHABILITY_CHECK_MS and limit.next_wait_ms(silent_ms, start_ms) > 0:
-                self.check_reachable()
-        self.stop_probing()
+        wait = self.start_wait(events)
+        while not wait.events:
+            wait_briefly([wait], limit)
+            self.check_wait(wait, limit, maybe_executed=events == READABLE)
+
+    def start_wait(self, events: int) -> NodeWait:
+        """Return a wait for ``events``. Pass it to :meth:`check_wait` after each ``wait_briefly``."""
+        return NodeWait({self.fileno(): events}, self.pool_silence, self.raw_socket)
+
+    def check_wait(self, wait: NodeWait, limit: TimeLimit, *, maybe_executed: bool) -> None:
+        """Handle the outcome of a short wait. Raises the same errors as :meth:`_wait`."""
+        if wait.events:
+            self.silent_ms += wait.silent_ms
+            self.stop_probing()
+        elif wait.is_expired:
+            waited_for = "the reply" if READABLE in wait.interests.values() else "the command to be sent"
+            raise limit.timeout_error(waited_for, self.address, wait.silent_ms, maybe_executed=maybe_executed)
+        elif REACHABILITY_CHECK_MS <= wait.silent_ms < limit.silence_ms:
+            self.check_reachable()
 
 
 def _recv_tls(recv: BlockingRecv, sock: socket.socket) -> bytes:
@@ -332,12 +323,13 @@ def _start_tls(
     tls = TlsSocket(sock, context, address.host)
     try:
         while not tls.do_handshake():
-            interests, silent_ms, start_ms = {sock.fileno(): READABLE}, 0, clock.monotonic_ms()
-            while not wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms, start_ms)):
-                if wait_ms <= 0:
-                    raise limit.timeout_error("the TLS handshake", address, silent_ms, maybe_executed=False)
-                silence.count(start_ms, start_ms + wait_ms)
-                silent_ms, start_ms = silent_ms + wait_ms, clock.monotonic_ms()
+            wait = NodeWait({sock.fileno(): READABLE}, silence)
+            while not wait.events:
+                wait_briefly([wait], limit)
+                if wait.is_expired:
+                    raise limit.timeout_error(
+                        "the TLS handshake", address, wait.silent_ms, maybe_executed=False
+                    )
     except DeadlineExceededError:  # it is also an OSError
         raise
     except SSLError as exc:
@@ -351,14 +343,12 @@ def _connect(
     address: Address, address_infos: Sequence[AddressInfo], limit: TimeLimit, silence: PoolSilence
 ) -> socket.socket:
     """Return a connected socket. Raises ConnectionFailedError or DeadlineExceededError."""
-    silent_ms = 0
+    wait = NodeWait({}, silence)
     with Dialer(address, address_infos) as dialer:
         while (sock := dialer.advance(now_ms := clock.monotonic_ms())) is None:
-            if (wait_ms := limit.next_wait_ms(silent_ms, now_ms)) <= 0:
-                raise limit.timeout_error("a new connection", address, silent_ms, maybe_executed=False)
-            if (until_next_ms := dialer.next_attempt_delay_ms(now_ms)) is not None:
-                wait_ms = min(wait_ms, until_next_ms)
-            if not wait_ready(dict.fromkeys(dialer.attempts, WRITABLE), wait_ms):
-                silence.count(now_ms, now_ms + wait_ms)
-                silent_ms += wait_ms
+            if wait.is_expired:
+                raise limit.timeout_error("a new connection", address, wait.silent_ms, maybe_executed=False)
+            wait.interests = dict.fromkeys(dialer.attempts, WRITABLE)
+            until_next_ms = dialer.next_attempt_delay_ms(now_ms)
+            wait_briefly([wait], limit, SHORT_WAIT_MS if until_next_ms is None else until_next_ms)
         return sock

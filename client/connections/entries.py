@@ -9,6 +9,7 @@ transit is replaced.
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import weakref
 from collections import deque
@@ -40,6 +41,11 @@ class PoolEntry(Generic[C]):
             self.connection.close()
             self.connection = None
 
+    def retire(self) -> None:
+        """Close the entry's connection, and keep the pool from replacing the entry."""
+        self._pool = None
+        self.close()
+
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
         if is_finalizing():  # module globals may already be None, and the socket closes itself
             return
@@ -50,7 +56,7 @@ class PoolEntry(Generic[C]):
 
 
 class PoolEntries(Generic[C]):
-    """A thread-safe LIFO stack with a fixed number of pool entries.
+    """A thread-safe LIFO stack of pool entries.
 
     Args:
         count: The number of entries.
@@ -112,6 +118,23 @@ class PoolEntries(Generic[C]):
 
     def has_free(self) -> bool:
         return bool(self._free)
+
+    def has_idle_connection(self) -> bool:
+        """Return whether the next free entry has a connection."""
+        try:
+            return self._free[-1].connection is not None
+        except IndexError:  # checking for emptiness first would be racy
+            return False
+
+    def grow(self, borrowed: list[PoolEntry[C]]) -> None:
+        """Put an additional entry into ``borrowed``. Call :meth:`shrink` after each release."""
+        borrowed.append(PoolEntry(weakref.ref(self)))
+
+    def shrink(self, count: int) -> None:
+        """Remove the least recently used free entries, until at most ``count`` remain."""
+        with contextlib.suppress(IndexError):  # other threads have taken the entries
+            while len(self._free) > count:
+                self._free.popleft().retire()
 
     def notify_free(self) -> None:
         """Report that an entry has become free."""

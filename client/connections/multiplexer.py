@@ -18,7 +18,7 @@ from pycluster.client.connections.async_timer import STEP_MS_MAX
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
-from pycluster.client.errors import ClusterError, ConnectionFailedError, ConnectionLostError
+from pycluster.client.errors import NOT_RESPONDING, ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.protocol.resp import INCOMPLETE
 from pycluster.runtime.clock import monotonic_ms, monotonic_ns
 
@@ -29,7 +29,6 @@ CHECK_INTERVAL_MS_MIN: Final = 10
 """Bounds the cost of checking for timeouts while thousands of calls expire one after another."""
 
 NEVER_MS: Final = 1 << 62
-NOT_RESPONDING: Final = "the node is not responding"
 
 ABANDONED_RECEIVES_MAX: Final = 1_024
 """Maximum number of chunks to discard from an overdue, abandoned reply. Beyond that, the connection is

@@ -10,7 +10,12 @@ from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.entries import PoolEntry
 from pycluster.client.connections.fair_entries import FairEntries
 from pycluster.client.connections.silence import PoolSilence
-from pycluster.client.errors import FREE_CONNECTION, ConnectionFailedError, DeadlineExceededError
+from pycluster.client.errors import (
+    FREE_CONNECTION,
+    ClusterError,
+    ConnectionFailedError,
+    DeadlineExceededError,
+)
 from pycluster.client.events import Reconnected
 from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.resp import Argument
@@ -31,6 +36,7 @@ class ConnectionPool:
         address: The node.
         options: The client's settings.
         has_outage: Returns whether the circuit breaker is open for a node.
+        is_unbounded: Whether ``pool_size_max`` limits only the idle connections, so that no caller waits.
 
     Attributes:
         take_entry: ``PoolEntries.take``, with which the accelerator borrows without running Python code.
@@ -42,8 +48,14 @@ class ConnectionPool:
     """
 
     def __init__(
-        self, address: Address, options: ClientOptions, has_outage: Callable[[Address], bool]
+        self,
+        address: Address,
+        options: ClientOptions,
+        has_outage: Callable[[Address], bool],
+        *,
+        is_unbounded: bool = False,
     ) -> None:
+        self._is_unbounded = is_unbounded
         self.address, self._options, self._has_outage = address, options, has_outage
         self._entries: FairEntries[Connection] = FairEntries(options.pool_size_max)
         self._broken = False  # a connection has failed since the last connect
@@ -63,9 +75,12 @@ class ConnectionPool:
             ConnectionFailedError: connecting failed, or the pool is closed because its node left the cluster.
             AuthenticationError, LoadingError: see :meth:`Connection.open`.
         """
+        silent_ms = 0
         if self.waiters or not self._entries.try_acquire(borrowed):
-            self._wait(borrowed, limit)
-            now_ms = clock.monotonic_ms()
+            if self._is_unbounded:
+                self._entries.grow(borrowed)
+            else:
+                silent_ms, now_ms = self._wait(borrowed, limit), clock.monotonic_ms()
         if self.closed:
             raise ConnectionFailedError(self.address, "the connection pool is closed")
         entry = borrowed[0]
@@ -75,16 +90,24 @@ class ConnectionPool:
         ):
             self._broken |= connection is not None
             entry.close()
-            connection = entry.connection = Connection.open_within(
-                self.address, self._options, limit, self.silence
-            )
+            connection = entry.connection = self._open(limit, silent_ms)
             if self._broken:
                 self._broken = False
                 self._options.tell(Reconnected(self.address))
         connection.used_at_ms = now_ms
         return connection
 
-    def _wait(self, borrowed: Borrowed, limit: TimeLimit) -> None:
+    def _open(self, limit: TimeLimit, silent_ms: int) -> Connection:
+        """Connect to a node that has been silent for ``silent_ms`` while the caller was queued."""
+        try:
+            limit = limit.after_silence(silent_ms)
+            return Connection.open_within(self.address, self._options, limit, self.silence)
+        except ClusterError as exc:
+            exc._silent_ms += silent_ms
+            raise
+
+    def _wait(self, borrowed: Borrowed, limit: TimeLimit) -> int:
+        """Wait for a free entry, and return how long the node has been silent in the meantime."""
         # A caller that arrives while the breaker is open is a probe, which must reach the node.
         is_probe, earlier_silence_ms = self._has_outage(self.address), self.silence.total_ms
 
@@ -93,12 +116,18 @@ class ConnectionPool:
             return limit.is_fail_fast and (is_silent or (not is_probe and self._has_outage(self.address)))
 
         is_served = self._entries.acquire(borrowed, limit.end_ms, lambda: self.closed or is_down())
+        silent_ms = self.silence.since(earlier_silence_ms)
         if is_down():
-            raise limit.timeout_error(
-                "an unavailable node", self.address, limit.silence_ms, maybe_executed=False
-            )
-        if not (is_served or self.closed):
+            silent_ms = limit.silence_ms
+        elif is_served or self.closed:
+            return silent_ms
+        if limit.is_local(silent_ms):
             raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
+        raise limit.timeout_error("an unavailable node", self.address, silent_ms, maybe_executed=False)
+
+    def has_idle_connection(self) -> bool:
+        """Return whether :meth:`acquire` would probably neither wait nor connect."""
+        return self._entries.has_idle_connection()
 
     def has_free(self) -> bool:
         """Return whether :meth:`acquire` would not have to wait."""
@@ -139,6 +168,8 @@ class ConnectionPool:
         self.return_entry(borrowed.pop())
         if self.waiters or self.closed:
             self.notify_returned()
+        if self._is_unbounded:
+            self._entries.shrink(self._options.pool_size_max)
 
     def discard(self, borrowed: Borrowed) -> None:
         """Close the borrowed connection, if any, so that it is not reused."""

@@ -13,9 +13,15 @@ from pycluster.client.connections.async_pool import AsyncBorrowed, AsyncConnecti
 from pycluster.client.connections.async_shared_attempt import SharedAttempt
 from pycluster.client.connections.async_spares import SpareConnections
 from pycluster.client.connections.event_loop import make_loop_check
-from pycluster.client.connections.multiplexer import NOT_RESPONDING, PAYLOAD_BYTES_MAX, Multiplexer
+from pycluster.client.connections.multiplexer import PAYLOAD_BYTES_MAX, Multiplexer
 from pycluster.client.connections.multiplexers import Multiplexers
-from pycluster.client.errors import ClosedError, ClusterError, ConnectionLostError, is_local_timeout
+from pycluster.client.errors import (
+    NOT_RESPONDING,
+    ClosedError,
+    ClusterError,
+    ConnectionLostError,
+    is_local_timeout,
+)
 from pycluster.client.protocol.tokens import is_unknown_to_server
 from pycluster.client.routing.router import Router
 from pycluster.runtime.clock import monotonic_ms
@@ -97,13 +103,14 @@ class AsyncConnections:
         """Return a node's pool of exclusive (not multiplexed) connections. Raises ClosedError.
 
         Blocking commands have a pool of their own, so that they take no capacity from other commands.
+        It is unbounded, because a wait for a connection would use up the time for which a command blocks.
         """
         pool = self._pools.get((address, is_blocking))
         if pool is None:
             if self.closed:
                 raise ClosedError("the client is closed")
             pool = self._pools[address, is_blocking] = AsyncConnectionPool(
-                address, self._router, self._spares
+                address, self._router, self._spares, is_unbounded=is_blocking
             )
         return pool
 

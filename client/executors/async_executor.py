@@ -286,12 +286,12 @@ class AsyncExecutor:
             await anyio.sleep(wait_ms / 1_000)
             timer.charge(wait_ms)
         batch.deadline_ms = timer.retry_deadline_ms(now_ms := monotonic_ms())
-        shares, calls = batch.node_batches(now_ms), []
+        shares, calls, is_blocking = batch.node_batches(now_ms), [], batch.is_blocking()
         reserve_ms = batch.deadline_ms - batch.round_deadline_ms(shares, now_ms)
         for share in shares:
             call = PipelinedCall(share.address, b"".join(share.payloads), share.binary_reply_flags(), timer)
             call.limit_ms = max(1, timer.limit_ms - reserve_ms)
-            call.is_blocking = any(item.request.block_ms for item in share.items if item is not None)
+            call.is_blocking = is_blocking
             calls.append(call)
         await run_calls(calls, self._loops.current(), None)
         timer.charge_for(calls)

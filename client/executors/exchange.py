@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import operator
 from collections.abc import Callable, Collection
@@ -11,8 +12,8 @@ from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.connection import Connection
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
-from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
+from pycluster.client.connections.readiness import READABLE, WRITABLE
+from pycluster.client.connections.waiting import NodeWait, wait_briefly
 from pycluster.client.errors import (
     ClusterError,
     ConnectionFailedError,
@@ -20,7 +21,7 @@ from pycluster.client.errors import (
     is_local_timeout,
 )
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.time_limit import TimeLimit
+from pycluster.client.time_limit import LONG_WAIT_MS, TimeLimit
 from pycluster.runtime import clock
 
 Progress: TypeAlias = tuple[ConnectionPool, Borrowed, bytes, list[Any], bytes | OSError | None]
@@ -29,7 +30,9 @@ far, and any unparsed bytes or socket error.
 """
 
 _address_of: Final = operator.attrgetter("address")
-_EXPIRED: Final = TimeLimit(0, 0, 0)
+
+RELEASE_WAIT_MS: Final = 50
+"""How long a round waits for the replies of earlier nodes, before it queues for or connects to the next."""
 
 
 class RoundTrip:
@@ -46,6 +49,8 @@ class RoundTrip:
     """
 
     pool: ConnectionPool
+    _wait: NodeWait | None = None
+    _late_count = 0  # the transfers after the end of the call
 
     def __init__(self, address: Address, payload: bytes, binary: bytes, positions: list[int]) -> None:
         self.address, self.positions = address, positions
@@ -67,26 +72,40 @@ class RoundTrip:
             borrowed[0].connection,
             replies,
         )
-        if outcome is not None:
-            trip._receive(functools.partial(_replay_recv, outcome))
+        assert trip.connection is not None
+        trip._receive(
+            functools.partial(trip.connection.receive, functools.partial(_replay_recv, outcome))
+            if outcome is not None
+            else None
+        )
         return trip
 
     def send_some(self) -> bool:
-        """Send as much as possible without blocking. Return :attr:`is_sending`."""
+        """Send as much as possible without blocking. Return whether there is more to send."""
         if self.connection is None or self.error is not None or not self._unsent:
             return False
         try:
             sent = self.connection.send_some(self._unsent)
         except ConnectionFailedError as exc:
             self._fail(exc)
+            self._receive_remaining()
             return False
         self._unsent = b"" if sent == len(self._unsent) else memoryview(self._unsent)[sent:]
         return bool(self._unsent)
 
-    def _receive(self, recv: Callable[[Any], bytes] | None = None) -> None:
+    def _receive_remaining(self) -> None:
+        """Read the replies that arrived before the connection failed, which are still valid."""
+        assert self.connection is not None
+        with contextlib.suppress(ClusterError):  # `error` already reports the failure
+            for _ in range(RECEIVES_PAST_DEADLINE_MAX):
+                if not self.connection.receive() or self.connection.next_replies(self._binary, self.replies):
+                    return
+
+    def _receive(self, receive: Callable[[], object] | None) -> None:
         assert self.connection is not None
         try:
-            self.connection.receive(recv)
+            if receive is not None:
+                receive()
             # Parse immediately, because the reply size limits apply to unparsed input.
             self.connection.next_replies(self._binary, self.replies)
         except ConnectionLostError as exc:
@@ -103,41 +122,45 @@ class RoundTrip:
         """Whether a command may have been sent in full."""
         return len(self._binary) > 1 or not self._unsent
 
-    @property
-    def is_sending(self) -> bool:
-        """Whether there is unsent data."""
-        return bool(self._unsent) and self.error is None
+    def receive_promptly(self) -> None:
+        """Read the replies of a fast node, which is cheaper than polling first."""
+        if self.connection is not None and self.error is None and len(self.replies) < len(self._binary):
+            self._receive(self.connection.receive_promptly)
 
-    def advance(self, events: int) -> None:
-        """Handle the ``events`` that ``wait_ready`` reported."""
-        self.pool.silence.record_progress(clock.monotonic_ms())
-        if events & ~WRITABLE and self.error is None:
-            self._receive()
-        if events & WRITABLE:
+    def current_wait(self) -> NodeWait:
+        """Return the wait for the node's next progress."""
+        assert self.connection is not None
+        if self._wait is None:
+            self._wait = self.connection.start_wait(READABLE | (WRITABLE if self._unsent else 0))
+        return self._wait
+
+    def advance(self, limit: TimeLimit) -> None:
+        """Handle the outcome of :meth:`current_wait`."""
+        assert self.connection is not None
+        wait = self.current_wait()
+        try:
+            self.connection.check_wait(wait, limit, maybe_executed=self.maybe_executed)
+        except ClusterError as exc:
+            self.error = exc
+        if not wait.events:
+            return
+        if self._late_count >= RECEIVES_PAST_DEADLINE_MAX:
+            self.error = limit.timeout_error("the reply", self.address, 0, maybe_executed=self.maybe_executed)
+            return
+        self.pool.silence.record_progress(now_ms := clock.monotonic_ms())
+        self._wait, self._late_count = None, self._late_count + (now_ms >= limit.end_ms)
+        if wait.events & ~WRITABLE:
+            self._receive(self.connection.receive)
+        if wait.events & WRITABLE:
             self.send_some()
 
-    def check_reachable(self) -> None:
-        """End the round trip with an error if its node has stopped acknowledging the data."""
-        if self.connection is not None and self.is_sending:
-            try:
-                self.connection.check_reachable()
-            except ConnectionLostError as exc:
-                self.error = exc
-
-    def finish(self, limit: TimeLimit, silent_ms: int) -> int:
-        """Read the replies. Then return the connection to its pool, or close it if it has failed.
-
-        ``silent_ms`` is the time that the round has waited so far. Returns the additional wait.
-        """
-        if self.connection is None:
-            return 0
-        replies, before_ms = self.replies, self.connection.silent_ms
-        try:
-            # Replies that arrived before the connection failed are still valid.
-            self.connection.read_replies(self._binary, replies, _EXPIRED if self.error else limit, silent_ms)
-        except ClusterError as exc:
-            self.error = self.error or exc
-        waited_ms = self.connection.silent_ms - before_ms
+    def release_if_done(self) -> bool:
+        """Return a finished connection to its pool, or close a failed one. Return whether it is released."""
+        if self.connection is None or not self.borrowed:
+            return True
+        replies = self.replies
+        if self.error is None and (self._unsent or len(replies) < len(self._binary)):
+            return False
         # A rejected ONCE leaves its transaction open.
         if self.error is not None or (len(replies) > 1 and is_unknown_to_server(replies[-1])):
             self.pool.discard(self.borrowed)
@@ -145,7 +168,7 @@ class RoundTrip:
                 self.pool.drop_idle()
         else:
             self.pool.release(self.borrowed)
-        return waited_ms
+        return True
 
 
 def run_round_trips(
@@ -162,18 +185,22 @@ def run_round_trips(
             if trip.connection is None:
                 try:
                     trip.pool = pool_of(trip.address)
+                    if not trip.pool.has_idle_connection():  # a hung node must not tie up other pools
+                        _exchange(trips, limit, clock.monotonic_ms() + RELEASE_WAIT_MS)
                     trip.connection = trip.pool.acquire(trip.borrowed, now_ms, limit)
                 except ClusterError as exc:
                     # The remaining nodes keep their time after one failure, but not after each of many.
                     limit = limit.after_silence(exc._silent_ms) if has_failed else limit
                     trip.error, has_failed = exc, True
+                    if trip.borrowed:
+                        trip.pool.discard(trip.borrowed)
             is_sending |= trip.send_some()
-        silent_ms = _send_remaining(trips, limit) if is_sending else 0
-        for trip in trips:
-            silent_ms += trip.finish(limit, silent_ms)
+        for trip in () if is_sending else trips:
+            trip.receive_promptly()
+        _exchange(trips, limit)
     finally:
         for trip in trips:
-            if trip.borrowed:  # connecting has failed, or an exception has interrupted the exchange
+            if trip.borrowed:  # an exception has interrupted the exchange
                 trip.pool.discard(trip.borrowed)
 
 
@@ -183,32 +210,12 @@ def _replay_recv(outcome: bytes | OSError, _socket: object) -> bytes:
     return outcome
 
 
-def _send_remaining(trips: Collection[RoundTrip], limit: TimeLimit) -> int:
-    """Send the rest of the commands, and return how long all nodes have been silent."""
-    by_descriptor = {trip.connection.fileno(): trip for trip in trips if trip.connection is not None}
-    silent_ms = late_count = 0
-    while sending := [trip for trip in trips if trip.is_sending]:
-        interests = {
-            descriptor: READABLE | (WRITABLE if trip.is_sending else 0)
-            for descriptor, trip in by_descriptor.items()
-            if trip.error is None
-        }
-        start_ms = clock.monotonic_ms()
-        ready = wait_ready(interests, wait_ms := limit.next_wait_ms(silent_ms, start_ms))
-        if ready and late_count < RECEIVES_PAST_DEADLINE_MAX:
-            for descriptor, events in ready:
-                by_descriptor[descriptor].advance(events)
-            silent_ms, late_count = 0, late_count + (clock.monotonic_ms() >= limit.end_ms)
-        elif wait_ms <= 0:
-            for trip in sending:
-                trip.error = limit.timeout_error(
-                    "the commands to be sent", trip.address, silent_ms, maybe_executed=trip.maybe_executed
-                )
-        else:
-            silent_ms += wait_ms
-            for trip in sending:
-                if silent_ms > limit.block_ms:
-                    trip.pool.silence.count(start_ms, start_ms + wait_ms)
-                if silent_ms >= REACHABILITY_CHECK_MS:
-                    trip.check_reachable()
-    return silent_ms
+def _exchange(trips: Collection[RoundTrip], limit: TimeLimit, until_ms: int | None = None) -> None:
+    """Send and receive until each round trip with a connection has released it, or until ``until_ms``."""
+    while trips := [trip for trip in trips if not trip.release_if_done()]:
+        wait_ms_max = LONG_WAIT_MS if until_ms is None else until_ms - clock.monotonic_ms()
+        if wait_ms_max <= 0:
+            return
+        wait_briefly([trip.current_wait() for trip in trips], limit, wait_ms_max)
+        for trip in trips:
+            trip.advance(limit)

@@ -222,10 +222,8 @@ class Executor:
         silence_ms = (deadline_ms := batch.round_deadline_ms(shares, now_ms)) - now_ms
         if deadline_ms == batch.deadline_ms:  # no retry could follow, so the nodes get the entire limit
             silence_ms = max(silence_ms, limit.silence_ms)
-        block_ms = batch.block_ms(now_ms)
-        # A round holds all its connections while any of its commands blocks.
-        pool_of = partial(self._transport.pool_of, is_blocking=block_ms > 0)
-        run_round_trips(trips, pool_of, now_ms, limit.for_step(silence_ms, block_ms))
+        pool_of = partial(self._transport.pool_of, is_blocking=batch.is_blocking())
+        run_round_trips(trips, pool_of, now_ms, limit.for_step(silence_ms, batch.block_ms(now_ms)))
         now_ms = clock.monotonic_ms()
         limit = _charge(batch, limit, _silence_of(trip.error for trip in trips))
         for share, trip in zip(shares, trips, strict=True):

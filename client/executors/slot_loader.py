@@ -36,9 +36,11 @@ class SlotLoader:
         is_probe, pools = router.has_outage(None), self._transport.pools
         earlier_ms = {pool: pool.silence.total_ms for pool in pools.copy().values()}
 
+        def silence_ms() -> int:
+            return sum([pool.silence.since(earlier_ms.get(pool, 0)) for pool in pools.copy().values()])
+
         def is_down() -> bool:
-            silences_ms = [pool.silence.since(earlier_ms.get(pool, 0)) for pool in pools.copy().values()]
-            is_silent = sum(silences_ms) >= limit.silence_ms
+            is_silent = silence_ms() >= limit.silence_ms
             return limit.is_fail_fast and (is_silent or (not is_probe and router.has_outage(None)))
 
         borrowed: Borrowed = []
@@ -47,9 +49,9 @@ class SlotLoader:
             if router.slots.loaded:
                 return
             if not borrowed or is_down():
-                silent_ms = limit.silence_ms if is_down() else 0
+                silent_ms = limit.silence_ms if is_down() else silence_ms()
                 raise limit.timeout_error("the slot table", None, silent_ms, maybe_executed=False)
-            self.fetch(limit, [])
+            self.fetch(limit.after_silence(silence_ms()), [])
         except NoNodeReachableError:
             router.refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
             raise
@@ -65,7 +67,9 @@ class SlotLoader:
         refresh, start_ms = self._router.refresh, clock.monotonic_ms()
         if not refresh.is_due(start_ms):
             return 0
-        limit = TimeLimit(limit.start_ms, limit.silence_ms // 2, (start_ms + limit.end_ms) // 2)
+        limit = TimeLimit(
+            limit.start_ms + limit.spent_ms, limit.silence_ms // 2, (start_ms + limit.end_ms) // 2
+        )
         borrowed: Borrowed = []
         silences_ms: list[int] = []
         try:

@@ -38,7 +38,8 @@ class Transport:
 
     Attributes:
         pools: The connection pool of each node. The accelerator shares this dict.
-        blocking_pools: Each node's pool for commands such as BLPOP, which would starve other commands.
+        blocking_pools: Each node's pool for commands such as BLPOP, which would starve other commands. It is
+            unbounded, because a wait for a connection would use up the time for which a command blocks.
         closed: Whether the client has been closed.
     """
 
@@ -156,16 +157,16 @@ class Transport:
         if not IS_CURRENT[0]:
             check_fork()
         pools = self.blocking_pools if is_blocking else self.pools
-        pool = pools.get(address) or pools.setdefault(address, self.new_pool(address))
+        pool = pools.get(address) or pools.setdefault(address, self.new_pool(address, is_blocking))
         if self.closed:  # after a concurrent close(), nothing else would close this pool
             pools.pop(address, None)
             pool.close()
             raise ClosedError("the client is closed")
         return pool
 
-    def new_pool(self, address: Address) -> ConnectionPool:
+    def new_pool(self, address: Address, is_blocking: bool = False) -> ConnectionPool:
         """Create a pool, which the caller closes."""
-        return ConnectionPool(address, self.router.options, self.router.has_outage)
+        return ConnectionPool(address, self.router.options, self.router.has_outage, is_unbounded=is_blocking)
 
     def retain(self, known: Container[Address]) -> None:
         """Close the pools of all nodes that are not in ``known``."""

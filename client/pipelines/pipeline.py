@@ -13,11 +13,12 @@ from pycluster.client.executors.broadcast import run_on_current_shards
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.pending import PendingBatch, PendingFanOut
 from pycluster.client.pipelines.queue import CommandQueue, Queued
-from pycluster.client.pipelines.stages import split_into_stages
+from pycluster.client.pipelines.stages import check_time_to_block, split_into_stages
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, OperationRunner, Request, V
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
+from pycluster.runtime import clock
 
 R = TypeVar("R")
 
@@ -97,7 +98,7 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
                 self._executor.run_pipeline(batch)
                 simple.finish(replies())
             else:
-                self._run_stages(queue, batch)
+                self._run_stages(queue, batch, timeout_ms)
         except BaseException:
             queue.mark_unanswered()
             queue.detach_handles()
@@ -106,11 +107,14 @@ class Pipeline(QueuedCommands[V], OperationRunner, Generic[V]):
             raise_on_error=self._raise_on_error if raise_on_error is None else raise_on_error
         )
 
-    def _run_stages(self, queue: CommandQueue, batch: Batch) -> None:
+    def _run_stages(self, queue: CommandQueue, batch: Batch, timeout_ms: int) -> None:
         for stage in split_into_stages(queue.operations, batch.router):
             attempt = partial(self._run_stage, queue, stage, batch.deadline_ms)
+            operations = queue.operations[stage.start : stage.stop]
             try:
-                run_on_current_shards(self._executor, queue.operations[stage.start : stage.stop], attempt)
+                if stage.start:
+                    check_time_to_block(operations, timeout_ms, batch.deadline_ms - clock.monotonic_ms())
+                run_on_current_shards(self._executor, operations, attempt)
             except ClosedError:
                 raise
             except ClusterError as exc:

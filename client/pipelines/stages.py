@@ -10,6 +10,8 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import Any
 
+from pycluster.client.errors import DeadlineExceededError
+from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.command_table import READ
 from pycluster.client.protocol.request import BroadcastRequest, Operation, Request
 from pycluster.client.routing.acknowledgement import is_wait_command, with_marker_write
@@ -39,3 +41,13 @@ def split_into_stages(operations: list[Operation[Any]], router: Router) -> list[
         if type(operation) is Request and is_wait_command(operation):
             operations[position] = with_marker_write(operation, router.slot_of(operation) or 0)
     return [range(start, end) for start, end in pairwise(bounds)]
+
+
+def check_time_to_block(operations: list[Operation[Any]], timeout_ms: int, remaining_ms: int) -> None:
+    """Raise DeadlineExceededError if earlier stages have used up the time for which a stage may block.
+
+    Its commands would be abandoned while they block, and an element that one of them pops would be lost.
+    """
+    block_ms = sum([operation.block_ms for operation in operations if type(operation) is Request])
+    if block_ms and remaining_ms <= block_ms < min(timeout_ms, FOREVER_MS):
+        raise DeadlineExceededError("the earlier commands of the pipeline", None, maybe_executed=False)

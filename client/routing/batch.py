@@ -11,6 +11,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import (
+    NOT_RESPONDING,
     UNREACHABLE,
     AskError,
     ClusterError,
@@ -272,6 +273,10 @@ class Batch:
         )
         return attempt_deadline_ms(now_ms, self.deadline_ms, block_ms=block_ms, payload_bytes=payload_bytes)
 
+    def is_blocking(self) -> bool:
+        """Return whether a blocking command remains, whose time a wait for a connection would use up."""
+        return any(item.request.block_ms for item in self.pending)
+
     def block_ms(self, now_ms: int) -> int:
         """Return how long the pending commands may block on their servers."""
         if self._block_until_ms is not None:
@@ -458,7 +463,7 @@ class Batch:
         ):
             # Only the attempt has timed out; see `attempt_deadline_ms`.
             failure = ConnectionLostError if error.maybe_executed else ConnectionFailedError
-            error = failure(source, "the node is not responding")
+            error = failure(source, NOT_RESPONDING)
             self.router.refresh.request(unresponsive=source)
         elif isinstance(error, ConnectionLostError) and error.reason == UNREACHABLE:
             self.router.refresh.request(unresponsive=source)

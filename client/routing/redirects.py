@@ -10,6 +10,7 @@ import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.errors import (
+    NOT_RESPONDING,
     UNREACHABLE,
     AskError,
     ClusterDownError,
@@ -253,7 +254,11 @@ class RetryState:
                 add_note(error, f"gave up after {self._failures} attempts")
                 return GiveUp(error, rule.refresh)
             delay_ms = backoff_ms(self._failures - 1, rng)
-        is_lost = isinstance(error, ConnectionLostError) and not self.is_partitioned
+        is_lost = (
+            isinstance(error, ConnectionLostError)
+            and error.reason != NOT_RESPONDING
+            and not self.is_partitioned
+        )
         if now_ms > self.deadline_ms and (is_lost or isinstance(error, RedirectError)):
             # A healthy node causes these too. Only a delay of this process has left no time for the retry.
             timeout = DeadlineExceededError("a retry", source, maybe_executed=is_lost, is_local=True)

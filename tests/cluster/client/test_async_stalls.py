@@ -20,6 +20,7 @@ from pycluster.client.executors.async_executor import FAILED_ROUNDS_MIN
 from pycluster.client.patterns.steps.steps import read_request
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.client.routing.outages import assess_failure
+from pycluster.runtime.clock import monotonic_ms
 
 BUDGET = RetryBudget(1_600, 16)
 """A round trip of a handshake gets half of it, which must outlast a pause of the machine."""
@@ -188,6 +189,24 @@ def test_fail_fast_waiter_detects_the_outage_that_a_patient_task_waits_out(run, 
             group.cancel_scope.cancel()
 
     with ScriptedServer(reply_sequence(b"")) as server:
+        run(main)
+
+
+def test_pool_timeout_is_an_outage_if_the_node_was_silent_for_most_of_the_call(run) -> None:
+    async def report_silence(client: AsyncCluster[bytes]) -> None:
+        await anyio.wait_all_tasks_blocked()
+        client._executor.pool_of(server.address).silence.count(now_ms := monotonic_ms(), now_ms + 900)
+
+    async def main() -> None:
+        async with AsyncCluster(*server.address, pool_size_max=1) as client, client.pipeline(True) as holder:
+            await holder.watch("k")
+            async with anyio.create_task_group() as group:
+                group.start_soon(report_silence, client)
+                with pytest.raises(ClusterError) as caught:
+                    await client.execute("GET", LARGE_KEY, timeout_s=1)
+            assert assess_failure(caught.value, is_admission=True).falls_back
+
+    with ScriptedServer(reply_sequence(b"+OK\r\n")) as server:
         run(main)
 
 

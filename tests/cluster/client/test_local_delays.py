@@ -27,13 +27,14 @@ from client_servers.tls import TlsProxy, make_certificate
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError
-from pycluster.client.connections import connection, tcp
+from pycluster.client.connections import connection, tcp, waiting
 from pycluster.client.connections.readiness import wait_ready
 from pycluster.client.errors import DeadlineExceededError, WrongTypeError
 from pycluster.client.patterns.steps.steps import read_request
 from pycluster.client.protocol.request import KeyReads
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.client.routing.outages import assess_failure
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
 BUDGET = RetryBudget(10_000, 2)
@@ -113,6 +114,61 @@ def test_pool_timeout_is_local_and_blames_no_node(server, threads, stall):
         assert not client._executor.router.refresh.unresponsive
 
 
+def test_pool_timeout_is_an_outage_if_the_node_was_silent_for_most_of_the_call(server, threads, stall):
+    with Cluster(*server.address, pool_size_max=1, timeout_s=600) as client:
+        transaction, pool = hold_only_connection(client)
+        result = threads.submit(client.run, GET, RetryBudget(600_000, 2))
+        wait_until(lambda: bool(pool.waiters), "the waiter")
+        pool.silence.count(now_ms := clock.monotonic_ms(), now_ms + 400_000)
+        stall(601)
+        with transaction:
+            assert assess_failure(result.exception(60), is_admission=True).falls_back
+
+
+def test_silence_during_the_wait_for_the_pool_counts_against_the_next_connection(server, threads, stall):
+    with Cluster(*server.address, pool_size_max=1, timeout_s=6_000, connect_timeout_s=600) as client:
+        transaction, pool = hold_only_connection(client)
+        server.handshake_replies[b"HELLO"] = b""
+        result = threads.submit(client.run, GET, RetryBudget(600_000, 16))
+        wait_until(lambda: bool(pool.waiters), "the waiter")
+        pool.silence.count(now_ms := clock.monotonic_ms(), now_ms + 599_900)
+        stall(600)
+        transaction.reset()
+        assert assess_failure(result.exception(30)).opens_breaker
+
+
+def test_silence_of_earlier_attempts_makes_a_timeout_an_outage():
+    limit = TimeLimit(0, 1_000, 1_000)
+    assert limit.after_silence(300).for_step(500).is_local(100)
+    assert not limit.after_silence(750).for_step(500).is_local(0)
+
+
+@pytest.mark.parametrize("is_connected", [False, True])
+@pytest.mark.parametrize("hung_index", [0, 1])
+def test_call_that_waits_for_a_hung_node_releases_its_other_connections(
+    server, threads, implementation, hung_index, is_connected
+):
+    with ScriptedServer(echo) as other:
+        nodes = sorted([server, other], key=lambda node: node.address)
+        server.slots = other.slots = slots_reply(*[node.address for node in nodes])
+        keys, hung = ["bar", "foo"], nodes[hung_index]
+        with Cluster(*server.address, pool_size_max=1, timeout_s=600, connect_timeout_s=600) as client:
+            assert client.run_each(KeyReads(keys)) == [b"bar", b"foo"]
+            hung.script = reply_sequence(b"")
+            if not is_connected:
+                client._executor.pool_of(hung.address).drop_idle()
+                hung.handshake_replies[b"HELLO"] = b""
+            pool, key = client._executor.pool_of(hung.address), keys[1 - hung_index]
+            stuck = threads.submit(client.run_each, KeyReads(keys))
+            try:
+                wait_until(lambda: pool.silence.total_ms > 0, "the hung node's silence")
+                assert threads.submit(client.get, key).result(20) == key.encode()
+                assert not stuck.done()
+            finally:
+                hung.script, hung.handshake_replies = echo, HANDSHAKE_REPLIES
+                hung.break_connections()
+
+
 @pytest.mark.parametrize("holder", ["slow", "blocking"])
 def test_fail_fast_waiter_outwaits_a_node_that_is_not_silent(server, threads, monkeypatch, holder):
     """Each wait for the reply counts in full, but takes almost no time."""
@@ -129,16 +185,16 @@ def test_fail_fast_waiter_outwaits_a_node_that_is_not_silent(server, threads, mo
     with Cluster(*server.address, pool_size_max=1, timeout_s=600_000) as client:
         transaction, pool = hold_only_connection(client)
         server.script = reply_sequence(b"+" if holder == "slow" else b"", b"+v\r\n")
-        monkeypatch.setattr(connection, "wait_ready", wait_briefly)
+        monkeypatch.setattr(waiting, "wait_ready", wait_briefly)
         monkeypatch.setattr(clock, "monotonic_ms", lambda: monotonic_ms() + offset_ms[0])
         held = threads.submit(transaction.get if holder == "slow" else transaction.blpop, "k")
-        waiting = threads.submit(client.run, GET, BUDGET)
-        wait_until(lambda: offset_ms[0] > 10 * BUDGET.limit_ms or waiting.done(), "a long wait")
-        monkeypatch.setattr(connection, "wait_ready", wait_ready)
+        queued = threads.submit(client.run, GET, BUDGET)
+        wait_until(lambda: offset_ms[0] > 10 * BUDGET.limit_ms or queued.done(), "a long wait")
+        monkeypatch.setattr(waiting, "wait_ready", wait_ready)
         server.push(b"\r\n" if holder == "slow" else b"_\r\n")
         held.result()
         transaction.reset()
-        assert waiting.result() == b"v"
+        assert queued.result() == b"v"
 
 
 def test_only_fail_fast_waiters_leave_when_the_breaker_opens(server, threads):
@@ -178,12 +234,12 @@ def test_fail_fast_waiter_detects_the_outage_that_a_patient_caller_waits_out(ser
             "uploading": client.pipeline().get("k").set("k", bytes(20_000_000)).execute,
             "watching": lambda: client.pipeline(transaction=True).watch("k"),
         }.get(state, lambda: client.get("k"))
-        waiting = threads.submit(patient)
+        queued = threads.submit(patient)
         try:
             wait_until(lambda: pool.silence.total_ms > 0 and not pool.has_free(), "the patient caller")
             error = threads.submit(client.run, GET, RetryBudget(300, 16)).exception(30)
             assert assess_failure(error).opens_breaker
-            assert not waiting.done()
+            assert not queued.done()
         finally:
             client.close()
             is_resumed.set()
@@ -210,7 +266,7 @@ def test_stalls_while_connecting_and_loading_slots_are_not_silence(
             certificate, key = make_certificate(tmp_path)
             address = stack.enter_context(TlsProxy(server.address, certificate, key)).address
             settings = {"ssl": True, "ssl_ca_certs": str(certificate)}
-        monkeypatch.setattr(connection, "wait_ready", stall_and_wait)
+        monkeypatch.setattr(waiting, "wait_ready", stall_and_wait)
         monkeypatch.setattr(connection, "CAN_MIX_BLOCKING_CALLS", False)  # so that every reply needs a wait
         client = stack.enter_context(contextlib.closing(Cluster(*address, timeout_s=6_000, **settings)))
         assert client.run(GET, BUDGET) == b"k"
@@ -233,7 +289,7 @@ def test_stall_that_also_stops_the_nodes_is_not_their_silence(server, stall, mon
         with Cluster(*server.address, timeout_s=600) as client:
             assert (client.get("bar"), client.get("foo")) == (b"bar", b"foo")
             server.script = other.script = lambda _: b"+v\r\n" * is_running.wait(60)
-            monkeypatch.setattr(connection, "wait_ready", stall_once)
+            monkeypatch.setattr(waiting, "wait_ready", stall_once)
             if is_batch:
                 assert client.run_each(KeyReads(["bar", "foo"]), BUDGET) == [b"v", b"v"]
             else:
@@ -274,7 +330,7 @@ def test_retry_that_a_stall_has_prevented_is_no_outage(server, stall, monkeypatc
     with Cluster(*server.address, timeout_s=600) as client:
         server.script = stall_and_reply
         # The reply has arrived by the time that the process resumes.
-        monkeypatch.setattr(connection, "wait_ready", lambda interests, _: wait_ready(interests, 60_000))
+        monkeypatch.setattr(waiting, "wait_ready", lambda interests, _: wait_ready(interests, 60_000))
         with pytest.raises(DeadlineExceededError) as caught:
             client.run(GET, BUDGET)
         assert not assess_failure(caught.value).opens_breaker
@@ -304,9 +360,29 @@ def test_upload_from_the_kernels_send_queue_is_progress(server, monkeypatch):
         server.script = reply_sequence(b"")
         monkeypatch.setattr(tcp, "unacknowledged_bytes", drain_slowly)
         monkeypatch.setattr(
-            connection, "wait_ready", lambda ready, _: wait_ready(ready, 60_000 * is_answered.is_set())
+            waiting, "wait_ready", lambda ready, _: wait_ready(ready, 60_000 * is_answered.is_set())
         )
         assert client.run(GET, RetryBudget(500, 0)) == b"v"
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_upload_that_fills_the_send_buffer_progresses_while_the_buffer_drains(
+    server, monkeypatch, implementation, is_batch
+):
+    def drain_slowly(_sock):
+        if not (queued := next(sizes, 0)):
+            is_drained.set()
+        return queued
+
+    def wait_once_drained(interests, _timeout_ms):
+        return wait_ready(interests, 60_000) if is_drained.is_set() else []
+
+    sizes, is_drained = iter(range(9, 0, -1)), threading.Event()
+    upload, budget = read_request("GET", "k", bytes(20_000_000), "v"), RetryBudget(500, 0)
+    with Cluster(*server.address, timeout_s=600) as client:
+        monkeypatch.setattr(tcp, "unacknowledged_bytes", drain_slowly)
+        monkeypatch.setattr(waiting, "wait_ready", wait_once_drained)
+        assert (client.run_each([upload], budget)[0] if is_batch else client.run(upload, budget)) == b"v"
 
 
 @pytest.mark.parametrize("is_pipelined", [False, True])

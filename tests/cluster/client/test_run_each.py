@@ -65,7 +65,7 @@ def test_interruption_discards_connections_with_unread_replies(monkeypatch: pyte
             assert client.run_each(reads("a", "b")) == [b"a", b"b"]
             with monkeypatch.context() as patch:
                 patch.setattr(client._executor, "_first_attempt", client._executor._transport)
-                patch.setattr(Connection, "read_replies", interrupt)
+                patch.setattr(Connection, "receive_promptly", interrupt)
                 with pytest.raises(KeyboardInterrupt):
                     client.run_each(reads("foo", "bar"))
             assert client.run_each(reads("a", "b")) == [b"a", b"b"]
