@@ -300,15 +300,16 @@ def test_options_are_parsed_from_strings():
 
 
 @pytest.mark.parametrize("scheme", ["redis", "rediss"])
-def test_empty_string_selects_the_default_of_every_option(scheme):
+def test_empty_string_selects_the_default_of_every_option_except_enabled(scheme):
     def state(options):
         cache = ClusterCache(f"{scheme}://127.0.0.1:1", {"OPTIONS": options})
         client = cache._client.options
         return cache.enabled, cache.near_cache, cache._cache_options, client, bool(client.ssl_context)
 
-    own = ["enabled", "ignore_exceptions", "IGNORE_EXCEPTIONS", "near_cache", "serializer", "verify_hits"]
+    own = ["ignore_exceptions", "IGNORE_EXCEPTIONS", "near_cache", "serializer", "verify_hits"]
     for name in (*own, *Settings.__annotations__):
         assert state({name: ""}) == state({}), name
+    assert state({"enabled": ""}) == state({"enabled": False})
 
 
 def test_error_for_connection_pool_kwargs_names_the_replacement():

@@ -120,7 +120,7 @@ def _is_unset(name: str, value: object) -> bool:
         return value in (None, "")
     if name in _OPTION_ALIASES or name in ("username", "password"):
         return not value
-    return value == ""
+    return value == "" and name != "enabled"  # programs rely on an empty string to turn the cache off
 
 
 def _parse_near_text(name: str, value: Any) -> Any:
