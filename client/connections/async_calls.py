@@ -67,6 +67,8 @@ class PipelinedCall(Call):
     """
 
     error: ClusterError | None = None
+    fan_out: FanOut | None = None
+    repeatable = False
 
     def __init__(
         self,
@@ -79,8 +81,7 @@ class PipelinedCall(Call):
         self.address, self.payload, self.binary_flags = address, payload, binary_flags
         self.progress_ms, self.end_ms, self.limit_ms = timer.progress_ms, timer.end_ms, timer.limit_ms
         self.spent_ms, self.is_fail_fast = timer.spent_ms, timer.is_fail_fast
-        self.positions, self.repeatable = positions or [], False
-        self.fan_out: FanOut | None = None
+        self.positions = positions or []
         self.replies: list[Any] = []
 
     @property

@@ -41,7 +41,8 @@ class AsyncioMultiplexer(Multiplexer):
         self._loop.remove_writer(self._descriptor)
 
     def request(self, call: Call) -> asyncio.Future[Any]:
-        future = call.waiter = self._loop.create_future()
+        future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)  # `create_future` adds a call
+        call.waiter = future
         self._enqueue(call)
         if self._sending:
             return future

@@ -49,6 +49,7 @@ class Channel:
         raw_socket: The socket to wait on, below any TLS layer.
         protocol: The RESP version, 2 or 3. Set after the handshake.
         used_at_ms: When the connection was last checked out of its pool.
+        has_data: Returns whether the parser holds data that :meth:`next_reply` has not returned yet.
     """
 
     __slots__ = (
@@ -62,6 +63,7 @@ class Channel:
         "_socket",
         "_timeout_ms",
         "address",
+        "has_data",
         "protocol",
         "raw_socket",
         "used_at_ms",
@@ -77,6 +79,7 @@ class Channel:
         self._is_aborted = self._is_inherited = self._is_probing = False
         self._pushes: deque[list[Any]] | None = None
         self._parser = ReplyParser(decode=options.decode_responses)
+        self.has_data = self._parser.has_data
         if tcp.is_tcp(sock):
             tcp.set_options(sock)
         track_forks(self)
@@ -218,13 +221,9 @@ class Channel:
                 return reply
         return self._pushes.popleft() if self._pushes else None
 
-    def has_data(self) -> bool:
-        """Return whether the parser holds data that :meth:`next_reply` has not returned yet."""
-        return self._parser.has_data()
-
     def is_usable(self) -> bool:
         """Return whether an idle connection is still healthy: it has received neither data nor EOF."""
-        return not self._parser.has_data() and not self.is_readable()
+        return not self.has_data() and not self.is_readable()
 
     def is_readable(self) -> bool:
         """Return whether the socket has unread data or EOF."""

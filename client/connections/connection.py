@@ -74,7 +74,7 @@ class Connection(Channel):
         )
         self._blocking_recv = recv if recv is None or sock is self.raw_socket else partial(_recv_tls, recv)
         tls = None if sock is self.raw_socket else sock
-        self.raw_io = None if recv is None else (sock.fileno(), self._parser.has_data, tls)
+        self.raw_io = None if recv is None else (sock.fileno(), self.has_data, tls)
         if recv is None:
             sock.settimeout(0.0)
             return

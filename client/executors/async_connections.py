@@ -114,6 +114,11 @@ class AsyncConnections:
             )
         return pool
 
+    def fail(self, call: PipelinedCall, error: ClusterError) -> None:
+        """Store the error of :meth:`request` in the call, and pass it to :meth:`handle_failure`."""
+        call.error = error
+        self.handle_failure(call.address, error)
+
     def handle_failure(self, address: Address, error: ClusterError) -> None:
         """Close a node's idle connections after one has failed. Each would waste an attempt of a command."""
         if is_local_timeout(error):

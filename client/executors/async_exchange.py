@@ -39,8 +39,7 @@ async def _run_call(call: PipelinedCall, connections: AsyncConnections, shared: 
     try:
         await connections.request(call, shared)
     except ClusterError as exc:
-        call.error = exc
-        connections.handle_failure(call.address, exc)
+        connections.fail(call, exc)
 
 
 async def _request_all(
@@ -58,8 +57,7 @@ async def _request_all(
             try:
                 await multiplexers[count - 1].wait_reply(call)
             except ClusterError as exc:
-                call.error = exc
-                connections.handle_failure(call.address, exc)
+                connections.fail(call, exc)
             count -= 1
     except BaseException:
         for index in range(count):

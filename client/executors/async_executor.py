@@ -24,7 +24,7 @@ from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.blocking_commands import blocking_rounds
 from pycluster.client.protocol.command_table import WRITE, Access
 from pycluster.client.protocol.fan_out import FanOut
-from pycluster.client.protocol.request import Part, Request
+from pycluster.client.protocol.request import PackedRead, Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.client.routing.batch_items import Attempt, NodeAttempt, NodeBatch
@@ -163,9 +163,9 @@ class AsyncExecutor:
         if not router.slots.loaded:
             await self._slots.load(timer)
         failed: list[NodeAttempt] = []
-        # A write usually comes last, where the plan would find it only after encoding the other requests.
-        ends_with_write = type(requests) is list and requests[-1].access is WRITE
-        if not ends_with_write and (shares := plan_small_chunk(router, requests)):
+        # The plan is faster than a `FanOut` only with packed reads, which come last.
+        is_packed = type(requests) is list and type(requests[-1]) is PackedRead
+        if is_packed and (shares := plan_small_chunk(router, requests)):
             replies: list[Any] = [None] * len(requests)
             calls = []
             for address, (payload, flags, positions) in shares.items():
@@ -209,8 +209,15 @@ class AsyncExecutor:
     ) -> list[NodeAttempt]:
         """Make the first attempt of several commands. Store their replies, and extend ``failed``."""
         connections, is_small = self._loops.current(), len(replies) <= SMALL_FAN_OUT_MAX
-        shared = connections.multiplexers if is_small else connections.batch_multiplexers
-        await run_calls(calls, connections, shared if timer.limit_ms <= self.options.timeout_ms else None)
+        multiplexers = connections.multiplexers if is_small else connections.batch_multiplexers
+        shared = multiplexers if timer.limit_ms <= self.options.timeout_ms else None
+        if len(calls) == 1:  # saves the coroutine of `run_calls`
+            try:
+                await connections.request(calls[0], shared)
+            except ClusterError as exc:
+                connections.fail(calls[0], exc)
+        else:
+            await run_calls(calls, connections, shared)
         for call in calls:
             if not accelerator.store_results(replies, call.positions, call.replies):
                 failed.append(NodeAttempt(call.address, call.positions, call.replies, call.error))

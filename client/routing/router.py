@@ -87,7 +87,8 @@ class Router:
         key = request.key
         if type(key) is not str or "{" in key or self.reads_from_replicas:
             return self.address_for_slot(self.slot_of(request), request.access)
-        return self.slots.primary(crc_hqx(key.encode("utf-8", "surrogateescape"), 0) & (SLOT_COUNT - 1))
+        shard = self.slots.shards[crc_hqx(key.encode("utf-8", "surrogateescape"), 0) & (SLOT_COUNT - 1)]
+        return None if shard is None else shard.primary
 
     def address_for_slot(
         self, slot: int | None, access: Access, *, primary_only: bool = False
