@@ -39,7 +39,7 @@ DESIGN_RULES = {
     "we test what users run": "hosts/test_tls.py::test_replication_and_remote_clients_require_tls",
     "equal positions mean equal data": "planned/test_rounds.py",
     "a short fault is a delay": "hosts/test_blackouts.py",
-    "slow is not dead": "cluster/test_suspended.py",
+    "slow is not dead": "cluster/client/test_overload.py",
     "what we accept, we can give back": "cluster/test_backup.py",
 }
 """The end-to-end tests of each design rule. The first tier lists those of the README's highlights."""
