@@ -20,3 +20,11 @@ class ConnectLatency:
     def widen(self, limit_ms: int) -> int:
         """Raise a time limit until it covers a slot table refresh and a command, each on a new connection."""
         return max(limit_ms, 2 * self.lookup_ms + 4 * self.setup_ms)
+
+    def queue_end_ms(self, start_ms: int, end_ms: int) -> int:
+        """Return when a call that ends at ``end_ms`` must stop waiting for a free connection.
+
+        The call keeps the time to connect and to send a command. Otherwise the head of a long queue would
+        always abandon its request and its connection, and no call would complete.
+        """
+        return end_ms - min(2 * self.setup_ms, (end_ms - start_ms) // 4)

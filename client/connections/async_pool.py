@@ -125,17 +125,18 @@ class AsyncConnectionPool:
         waiter = _Waiter(borrowed)
         # A caller that arrives during an outage is the probe, and must get its turn.
         is_probe, earlier_silence_ms = self._router.has_outage(self.address), self.silence.total_ms
+        end_ms = self._options.latency.queue_end_ms(monotonic_ms(), timer.end_ms)
         self._waiters.append(waiter)
         try:
             while not waiter.served.is_set():
-                with anyio.move_on_after(min(timer.end_ms - monotonic_ms(), SHORT_WAIT_MS) / 1_000):
+                with anyio.move_on_after(min(end_ms - monotonic_ms(), SHORT_WAIT_MS) / 1_000):
                     await waiter.served.wait()
                 timer.silent_ms = self.silence.since(earlier_silence_ms)
                 has_outage = not is_probe and self._router.has_outage(self.address)
                 if timer.is_fail_fast and (timer.silent_ms >= timer.limit_ms or has_outage):
                     timer.charge(timer.limit_ms)  # so that it is not retried
                     raise ConnectionFailedError(self.address, "the node is unavailable")
-                if monotonic_ms() >= timer.end_ms:
+                if monotonic_ms() >= end_ms:
                     waited_for = FREE_CONNECTION if timer.is_local else "an unavailable node"
                     raise timer.timeout_error(waited_for, self.address)
         except ClusterError:

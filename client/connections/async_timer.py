@@ -129,6 +129,6 @@ class CallTimer:
             self.count_silence(start_ms, end_ms)
         if self.pool_silence is not None:
             if self.silent_ms:
-                self.pool_silence.count(max(start_ms, self.progress_ms), end_ms)
+                self.pool_silence.count(max(start_ms, self.progress_ms), end_ms, self.silent_ms)
             else:
                 self.pool_silence.record_progress(now_ms)

@@ -115,7 +115,8 @@ class ConnectionPool:
             is_silent = self.silence.since(earlier_silence_ms) >= limit.silence_ms
             return limit.is_fail_fast and (is_silent or (not is_probe and self._has_outage(self.address)))
 
-        is_served = self._entries.acquire(borrowed, limit.end_ms, lambda: self.closed or is_down())
+        end_ms = self._options.latency.queue_end_ms(limit.start_ms, limit.end_ms)
+        is_served = self._entries.acquire(borrowed, end_ms, lambda: self.closed or is_down())
         silent_ms = self.silence.since(earlier_silence_ms)
         if is_down():
             silent_ms = limit.silence_ms

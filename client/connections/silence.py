@@ -6,19 +6,29 @@ from __future__ import annotations
 class PoolSilence:
     """Adds up the waits of a pool's connections that found no data. Concurrent waits count once.
 
+    The result never exceeds the longest wait of a single request. Under overload, callers abandon their
+    requests before a healthy node can answer, and those waits must not add up to an outage.
+
     It takes no lock. A race between threads can only lose or repeat one short wait.
 
     Attributes:
         total_ms: All silence so far. A caller reads it when it joins the queue, for :meth:`since`.
     """
 
-    __slots__ = ("_counted_until_ms", "_total_at_progress_ms", "total_ms")
+    __slots__ = ("_counted_until_ms", "_longest_ms", "_total_at_progress_ms", "total_ms")
 
     def __init__(self) -> None:
-        self.total_ms = self._total_at_progress_ms = self._counted_until_ms = 0
+        self.total_ms = self._total_at_progress_ms = self._counted_until_ms = self._longest_ms = 0
 
-    def count(self, start_ms: int, end_ms: int) -> None:
-        """Count a wait that has found no data. ``end_ms`` is its planned end, which excludes any stall."""
+    def count(self, start_ms: int, end_ms: int, unanswered_ms: int) -> None:
+        """Count a wait that has found no data.
+
+        Args:
+            start_ms: The start of the wait.
+            end_ms: Its planned end, which excludes any stall.
+            unanswered_ms: The silence that this request has measured, including this wait.
+        """
+        self._longest_ms = max(self._longest_ms, unanswered_ms)
         added_ms = end_ms - max(start_ms, self._counted_until_ms)
         if added_ms > 0:
             self._counted_until_ms = end_ms
@@ -26,8 +36,8 @@ class PoolSilence:
 
     def record_progress(self, now_ms: int) -> None:
         """End the current silence."""
-        self._total_at_progress_ms, self._counted_until_ms = self.total_ms, now_ms
+        self._total_at_progress_ms, self._counted_until_ms, self._longest_ms = self.total_ms, now_ms, 0
 
     def since(self, earlier_total_ms: int) -> int:
         """Return the part of the current silence that followed an earlier reading of :attr:`total_ms`."""
-        return self.total_ms - max(earlier_total_ms, self._total_at_progress_ms)
+        return min(self.total_ms - max(earlier_total_ms, self._total_at_progress_ms), self._longest_ms)

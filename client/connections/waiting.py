@@ -47,7 +47,7 @@ class NodeWait:
             return
         self.silent_ms += wait_ms
         if self.silent_ms > block_ms:
-            self._pool_silence.count(start_ms, start_ms + wait_ms)
+            self._pool_silence.count(start_ms, start_ms + wait_ms, self.silent_ms - block_ms)
 
 
 def wait_briefly(waits: Sequence[NodeWait], limit: TimeLimit, wait_ms_max: int = LONG_WAIT_MS) -> None:

@@ -195,7 +195,7 @@ def test_fail_fast_waiter_detects_the_outage_that_a_patient_task_waits_out(run, 
 def test_pool_timeout_is_an_outage_if_the_node_was_silent_for_most_of_the_call(run) -> None:
     async def report_silence(client: AsyncCluster[bytes]) -> None:
         await anyio.wait_all_tasks_blocked()
-        client._executor.pool_of(server.address).silence.count(now_ms := monotonic_ms(), now_ms + 900)
+        client._executor.pool_of(server.address).silence.count(now_ms := monotonic_ms(), now_ms + 900, 900)
 
     async def main() -> None:
         async with AsyncCluster(*server.address, pool_size_max=1) as client, client.pipeline(True) as holder:

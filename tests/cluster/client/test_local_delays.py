@@ -29,6 +29,7 @@ from support.waiting import wait_until
 from pycluster.client import AsyncCluster, Cluster, ClusterError
 from pycluster.client.connections import connection, tcp, waiting
 from pycluster.client.connections.readiness import wait_ready
+from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import DeadlineExceededError, WrongTypeError
 from pycluster.client.patterns.steps.steps import read_request
 from pycluster.client.protocol.request import KeyReads
@@ -119,7 +120,7 @@ def test_pool_timeout_is_an_outage_if_the_node_was_silent_for_most_of_the_call(s
         transaction, pool = hold_only_connection(client)
         result = threads.submit(client.run, GET, RetryBudget(600_000, 2))
         wait_until(lambda: bool(pool.waiters), "the waiter")
-        pool.silence.count(now_ms := clock.monotonic_ms(), now_ms + 400_000)
+        pool.silence.count(now_ms := clock.monotonic_ms(), now_ms + 400_000, 400_000)
         stall(601)
         with transaction:
             assert assess_failure(result.exception(60), is_admission=True).falls_back
@@ -131,10 +132,38 @@ def test_silence_during_the_wait_for_the_pool_counts_against_the_next_connection
         server.handshake_replies[b"HELLO"] = b""
         result = threads.submit(client.run, GET, RetryBudget(600_000, 16))
         wait_until(lambda: bool(pool.waiters), "the waiter")
-        pool.silence.count(now_ms := clock.monotonic_ms(), now_ms + 599_900)
+        pool.silence.count(now_ms := clock.monotonic_ms(), now_ms + 599_900, 599_900)
         stall(600)
         transaction.reset()
         assert assess_failure(result.exception(30)).opens_breaker
+
+
+def test_requests_that_were_abandoned_early_do_not_add_up_to_a_silent_node():
+    silence = PoolSilence()
+    for start_ms in range(0, 1_000, 50):
+        silence.count(start_ms, start_ms + 50, 50)
+    assert silence.since(0) == 50
+    silence.count(1_000, 1_200, 900)
+    assert (silence.since(0), silence.since(1_100)) == (900, 100)
+    silence.record_progress(1_200)
+    silence.count(1_200, 1_250, 50)
+    silence.count(1_250, 1_300, 50)
+    assert silence.since(0) == 50
+
+
+def test_waiter_leaves_the_queue_while_it_could_still_complete_a_request(server, threads, stall):
+    with Cluster(*server.address, pool_size_max=1, timeout_s=600) as client:
+        client.get("k")  # connects, which measures the setup
+        client._executor.options.latency.setup_ms = 60_000
+        pool = client._executor.pool_of(server.address)
+        entry = pool.take_entry()
+        result = threads.submit(client.get, "k")
+        wait_until(lambda: bool(pool.waiters), "the waiter")
+        stall(481)
+        try:
+            assert "pool_size_max" in str(result.exception(60))
+        finally:
+            pool.release([entry])
 
 
 def test_silence_of_earlier_attempts_makes_a_timeout_an_outage():
