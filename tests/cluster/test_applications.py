@@ -14,6 +14,8 @@ from pycluster.client import key_slot
 from pycluster.client.slots import SLOT_COUNT
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 # Timeout of one poll for a message.
 POLL_TIMEOUT_S = 0.01
 
@@ -62,7 +64,6 @@ class Member:
         return [text for received_on, text in self.received if received_on == channel]
 
 
-@pytest.mark.extended
 def test_chat_messages_reach_members_on_different_nodes_in_order(
     connect: Connect, cluster: LocalCluster
 ) -> None:

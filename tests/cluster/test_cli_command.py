@@ -21,6 +21,8 @@ from pycluster.client import Cluster, ClusterError, DeadlineExceededError
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.errors import InputError
 
+pytestmark = pytest.mark.extended
+
 PASSWORD = "s3cret"
 
 

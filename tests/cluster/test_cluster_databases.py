@@ -23,6 +23,8 @@ from pycluster.client.errors import NoNodeReachableError
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 DATABASES = (0, 1, 15)
 KEY_COUNT = 300
 Contents = dict[int, dict[str, Any]]
@@ -105,7 +107,6 @@ def concurrent_writes(url: str, expected: Contents) -> Iterator[None]:
             writer.result()
 
 
-@pytest.mark.extended
 def test_all_databases_survive_slot_migration_under_writes_and_a_rolling_restart(
     cluster: LocalCluster,
 ) -> None:
@@ -159,7 +160,6 @@ def test_import_follows_all_databases_of_a_standalone_server(cluster: LocalClust
     assert contents(cluster.url) == expected
 
 
-@pytest.mark.extended
 def test_count_can_be_raised_online_but_not_lowered_below_a_used_database(command_line: CommandLine) -> None:
     port = find_free_port_range(2)
     url = f"redis://127.0.0.1:{port}"

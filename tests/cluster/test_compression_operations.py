@@ -20,6 +20,8 @@ from support.waiting import wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 SETTING = "value-compression"
 LIMIT = "16mb"
 KEYS = 6_000
@@ -148,7 +150,6 @@ def test_status_top_and_metrics_show_the_ratio(full: Running) -> None:
     assert samples["pycluster_value_compression_enabled"] == "1"
 
 
-@pytest.mark.extended("test_restore_raises_the_limit_before_the_keys")
 def test_restore_needs_compression_and_applies_it_before_the_keys(
     backup: Path, command_line: CommandLine
 ) -> None:
@@ -161,7 +162,6 @@ def test_restore_needs_compression_and_applies_it_before_the_keys(
     assert_intact(port)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 def test_restore_raises_the_limit_before_the_keys(
     backup: Path, command_line: CommandLine, policy: str
@@ -173,7 +173,6 @@ def test_restore_raises_the_limit_before_the_keys(
     assert_intact(port)
 
 
-@pytest.mark.extended
 def test_refused_restore_applies_no_setting(command_line: CommandLine, tmp_path: Path) -> None:
     source = CommandLine(tmp_path / "source")
     try:
@@ -187,7 +186,6 @@ def test_refused_restore_applies_no_setting(command_line: CommandLine, tmp_path:
     assert memory(port)["value_compression"] == "no"
 
 
-@pytest.mark.extended
 def test_restore_that_would_evict_for_lack_of_compression_needs_a_confirmation(
     backup: Path, command_line: CommandLine
 ) -> None:
@@ -218,7 +216,6 @@ def test_backup_from_a_url_records_the_setting(full: Running, tmp_path: Path, ki
     assert manifest["data"][0]["parts"][0]["saved_bytes"] > 0
 
 
-@pytest.mark.extended("test_bare_rdb_file_is_restored")
 def test_bare_dump_file_is_restored_although_its_values_exceed_the_limit(
     backup: Path, command_line: CommandLine
 ) -> None:
@@ -228,7 +225,6 @@ def test_bare_dump_file_is_restored_although_its_values_exceed_the_limit(
     assert_intact(port)
 
 
-@pytest.mark.extended
 def test_stopped_cluster_loads_compressed_and_switches_off_only_when_confirmed(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
@@ -250,7 +246,6 @@ def test_stopped_cluster_loads_compressed_and_switches_off_only_when_confirmed(
         wait_until(lambda: client.dbsize() < KEYS, "eviction")
 
 
-@pytest.mark.extended("test_ports_refuse_to_switch_off_and_name_the_command_that_confirms")
 def test_setting_from_a_port_survives_up_and_is_checked_on_every_shard(command_line: CommandLine) -> None:
     cache_port = free_port()
     port = start(command_line, "--maxmemory", LIMIT, "--cache-port", str(cache_port))
@@ -275,7 +270,6 @@ def test_setting_from_a_port_survives_up_and_is_checked_on_every_shard(command_l
         assert client.dbsize() == KEYS
 
 
-@pytest.mark.extended
 def test_doctor_estimates_the_saving_and_a_node_port_makes_the_setting_permanent(
     command_line: CommandLine,
 ) -> None:
@@ -298,7 +292,6 @@ def test_doctor_estimates_the_saving_and_a_node_port_makes_the_setting_permanent
     assert_intact(port)
 
 
-@pytest.mark.extended
 def test_config_set_at_a_node_port_applies_to_the_replica(command_line: CommandLine) -> None:
     port = find_free_port_range(6)
     options = ("--port", str(port), "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru")
@@ -315,7 +308,6 @@ def test_config_set_at_a_node_port_applies_to_the_replica(command_line: CommandL
         wait_until(lambda: primary.dbsize() < KEYS, "eviction")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("is_raised_first", [False, pytest.param(True, marks=pytest.mark.extended)])
 def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
     command_line: CommandLine, is_raised_first: bool
@@ -343,7 +335,6 @@ def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
     wait_until_resolved(command_line, "may exceed maxmemory")
 
 
-@pytest.mark.extended("test_commands_refuse_to_switch_off_without_confirmation")
 def test_every_host_checks_its_own_nodes_before_switching_off(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
@@ -362,7 +353,6 @@ def test_every_host_checks_its_own_nodes_before_switching_off(
         other.run("down")
 
 
-@pytest.mark.extended
 def test_option_of_one_host_reaches_all_and_an_outdated_start_does_not_undo_a_change(
     command_line: CommandLine, tmp_path: Path
 ) -> None:
@@ -382,7 +372,6 @@ def test_option_of_one_host_reaches_all_and_an_outdated_start_does_not_undo_a_ch
         other.run("down")
 
 
-@pytest.mark.extended
 def test_replica_that_lacks_the_setting_is_not_promoted(command_line: CommandLine, tmp_path: Path) -> None:
     port = start(command_line, "--bus-port", str(free_port()))
     other, metrics_port = CommandLine(tmp_path / "other"), free_port()
@@ -415,7 +404,6 @@ def readiness_problem(metrics_port: int) -> str:
             return exc.read().decode()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("has_marker", [False, True])
 def test_standalone_node_loads_a_file_of_release_0_5_0(tmp_path: Path, has_marker: bool) -> None:
     port, log = free_port(), tmp_path / "warnings.log"
@@ -438,7 +426,6 @@ def standalone_options(folder: Path, port: int, *, appendonly: str = "no") -> tu
     return ("--dir", str(folder), "--port", str(port), "--appendonly", appendonly, *limit)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("files", ["snapshot", "aof", "aof-rewritten", "aof-of-commands"])
 def test_standalone_node_switches_on_the_compression_that_its_files_need(tmp_path: Path, files: str) -> None:
     port = free_port()
@@ -465,7 +452,6 @@ def is_rewritten(client: redis.Redis) -> bool:
     return not (info["aof_rewrite_in_progress"] or info["aof_rewrite_scheduled"])
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("saves_again", [False, True])
 def test_switching_off_keeps_protecting_a_snapshot_until_the_next_save(
     tmp_path: Path, saves_again: bool
@@ -502,7 +488,6 @@ def test_replica_without_compression_warns_that_a_promotion_would_evict(tmp_path
             wait_until(lambda: log.read_text().count(warning) == 2, "the warning at the promotion")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("route", ["restart", "config-set"])
 def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Path, route: str) -> None:
     port = free_port()
@@ -523,7 +508,6 @@ def test_node_whose_data_fitted_uncompressed_applies_a_lower_limit(tmp_path: Pat
         wait_until(lambda: client.dbsize() < KEYS - 1, "eviction")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("name", [f"dump.rdb.{SETTING}", "node.conf"])
 def test_marker_or_override_of_release_0_5_0_is_committed_for_the_shard(
     command_line: CommandLine, name: str
@@ -545,7 +529,6 @@ def test_marker_or_override_of_release_0_5_0_is_committed_for_the_shard(
     assert SETTING not in (folder / "node.conf").read_text()
 
 
-@pytest.mark.extended("test_stopped_cluster_loads_compressed_and_switches_off_only_when_confirmed")
 def test_stopped_cluster_starts_without_compression_when_confirmed(command_line: CommandLine) -> None:
     port = start(
         command_line, "--maxmemory", LIMIT, "--maxmemory-policy", "allkeys-lru", f"--{SETTING}", "yes"
@@ -557,7 +540,6 @@ def test_stopped_cluster_starts_without_compression_when_confirmed(command_line:
         wait_until(lambda: 0 < client.dbsize() < KEYS, "eviction")
 
 
-@pytest.mark.extended
 def test_source_of_a_migration_evicts_nothing_for_its_uncompressed_output(command_line: CommandLine) -> None:
     port = find_free_port_range(6)
     options = ("--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru", "--repl-backlog-size", "64kb")

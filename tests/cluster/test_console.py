@@ -21,6 +21,8 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 
+pytestmark = pytest.mark.extended
+
 HTML_KEY = "<img src=x onerror=alert(1)>"
 
 

@@ -8,6 +8,8 @@ import redis
 from support.certificates import Authority
 from support.command_line import CommandLine
 
+pytestmark = pytest.mark.extended
+
 Up = Callable[..., int]
 
 
@@ -39,7 +41,6 @@ def test_tls_can_be_enabled_at_runtime_and_survives_moving_the_directory(
         moved.path.rename(command_line.path)
 
 
-@pytest.mark.extended
 def test_user_supplied_certificates_replace_generated_ones(
     up: Up, command_line: CommandLine, tmp_path: Path
 ) -> None:

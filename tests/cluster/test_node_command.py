@@ -19,6 +19,8 @@ from support.waiting import wait_until
 from pycluster.node.spec import STATUS_UNSAVED
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 
 @contextmanager
 def _node(*args: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
@@ -78,7 +80,6 @@ def test_node_listens_on_a_unix_socket(tmp_path: Path) -> None:
         assert not path.exists()
 
 
-@pytest.mark.extended("test_node_saves_on_shutdown_by_default")
 def test_shutdown_on_sigterm_setting_controls_saving(tmp_path: Path) -> None:
     args = ["--save", "", "--dir", str(tmp_path), "--shutdown-on-sigterm", "nosave"]
     with _node(*args) as (process, client):

@@ -15,6 +15,8 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
@@ -253,7 +255,6 @@ def test_valkey_replica_is_unaffected(plain: Any, tmp_path: Path) -> None:
         assert valkey.info("stats")["unexpected_error_replies"] == 0
 
 
-@pytest.mark.extended("test_command_line_replaces_a_value_set_at_the_port covers a running cluster")
 def test_unset_works_on_a_stopped_cluster(tmp_path: Path) -> None:
     cli = CommandLine(tmp_path / "cluster")
     with LocalCluster(nodes=1, replicas=0, plain_port=0, directory=cli.path) as running:

@@ -17,6 +17,8 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.search.definitions import read_definitions
 from pycluster.transfer.search.steps import run_blocking
 
+pytestmark = pytest.mark.extended
+
 KEYS = 20
 INDEXES = (
     "people ON JSON PREFIX 1 person: SCHEMA $.age AS age NUMERIC SORTABLE $.roles[*] AS role TAG",

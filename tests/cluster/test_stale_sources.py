@@ -39,6 +39,8 @@ from pycluster.transfer.progress import PlainProgress
 from pycluster.transfer.run import Import, ImportPlan
 from pycluster.transfer.sentinels import HELLO_CHANNEL, check_sentinels
 
+pytestmark = pytest.mark.extended
+
 Start = Callable[..., Any]
 
 STOPPED_TIMEOUT_S = 2
@@ -252,7 +254,6 @@ def test_confirmed_data_is_backed_up_while_the_replica_is_down(cluster: LocalClu
         wait_until(lambda: client.wait(1, 100) == 1, "the replica's reconnect")
 
 
-@pytest.mark.extended
 def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, tmp_path: Path) -> None:
     primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
     assert replica.pid is not None

@@ -10,6 +10,8 @@ from pycluster.client import key_slot
 from pycluster.client.slots import SLOT_COUNT
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 TOOL_TIMEOUT_S = 60
 REQUESTS = 20_000
 
@@ -76,7 +78,6 @@ def test_redis_benchmark_runs_in_cluster_mode(cluster: LocalCluster) -> None:
     assert all(float(row.split(",")[1].strip('"')) > 0 for row in rows[-3:])
 
 
-@pytest.mark.extended("test_slots_migrate_back_and_forth_without_errors_or_lost_writes")
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py_pipeline_reaches_every_slot(cluster: LocalCluster, protocol: int) -> None:
     keys = _one_key_per_slot()

@@ -18,6 +18,8 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
+pytestmark = pytest.mark.extended
+
 HEADLINE = b" is down "
 MAIN_SCREEN, VISIBLE_CURSOR = b"\x1b[?1049l", b"\x1b[?25h"
 
@@ -83,7 +85,6 @@ def test_q_quits_after_suspend_and_resume(tmp_path: Path) -> None:
         top.expect_exit()
 
 
-@pytest.mark.gate_cases("15")
 @pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT])
 def test_signal_restores_the_terminal(tmp_path: Path, signum: signal.Signals) -> None:
     with running_top(tmp_path) as top:

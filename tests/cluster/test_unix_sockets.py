@@ -18,6 +18,8 @@ from pycluster.node.replication.unix_link import SEND_BUFFER_BYTES
 from pycluster.runtime.sockets.client_sockets import socket_directory, socket_path
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 PASSWORD = "secret"
 
 

@@ -5,6 +5,8 @@ from typing import Any
 import pytest
 from support.chart import Objects, render, render_error
 
+pytestmark = pytest.mark.extended
+
 ENABLED = ("--set", "follower.enabled=true,follower.existingSecret=shop")
 FOLLOWER = (*ENABLED, "--set-json", 'follower.tables=["orders:id,user_id","plans"]')
 

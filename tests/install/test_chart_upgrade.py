@@ -8,6 +8,8 @@ import pytest
 from support.chart import CHART, helm
 from support.kubernetes_api import existing
 
+pytestmark = pytest.mark.extended
+
 PODS = {
     "ready": ({}, "True"),
     "unready": ({}, "False"),

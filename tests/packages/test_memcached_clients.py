@@ -23,6 +23,8 @@ from packages.memcached_server import MemcachedCluster, memcached
 from pymemcache.client.hash import HashClient
 from pymemcache.serde import pickle_serde
 
+pytestmark = pytest.mark.extended
+
 SAMPLE_VALUES = {"one": 1, "two": "zwei", "three": [3, 3.5]}
 
 

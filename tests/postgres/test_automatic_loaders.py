@@ -20,6 +20,8 @@ from support.followed_shop import COUNTER, INCREMENT, assert_not_cached
 from pycluster.client import AsyncCluster
 from pycluster.client.patterns import AsyncCache, Database
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize("is_inner_cached", [False, True])
 @pytest.mark.parametrize("is_inner_declared", [False, True])

@@ -13,6 +13,8 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.cache import holders, patience
 
+pytestmark = pytest.mark.extended
+
 WAITERS = 4
 
 

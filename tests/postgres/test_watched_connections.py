@@ -28,6 +28,8 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns import AsyncCache, Cache, Database
 from pycluster.client.patterns.freshness import commits
 
+pytestmark = pytest.mark.extended
+
 INSERT = "INSERT INTO orders (user_id, item) VALUES (%s, 'new')"
 SELECT = "SELECT item FROM orders WHERE user_id = %s"
 
@@ -495,7 +497,6 @@ class Lowered(sa.TypeDecorator[str]):
         return sa.func.lower(value)
 
 
-@pytest.mark.extended
 def test_attributes_are_translated_to_columns_and_database_values(shop):
     class Registry(DeclarativeBase):
         pass

@@ -13,6 +13,8 @@ from support.waiting import wait_until
 
 from pycluster.node._engine import RdbSplitter
 
+pytestmark = pytest.mark.extended
+
 # A query scans up to 1,024 vectors instead of searching the graph.
 COUNT = 2_000
 DIMENSIONS = 6
@@ -173,7 +175,6 @@ def test_all_vectors_of_a_json_document_are_restored(node):
     ) == [1, b"doc:7"]
 
 
-@pytest.mark.extended
 def test_damaged_or_incomplete_graph_is_rebuilt(node):
     create_indexes(node)
     dump, rng = saved_dump(node), random.Random(1)

@@ -26,6 +26,8 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.backfills import query_backfills, wait_for_backfills
 from pycluster.supervisor.monitoring.report.report import NodeReport
 
+pytestmark = pytest.mark.extended
+
 FIRST_SLOT_KEY = "3560"
 """A key in slot 0, whose primary coordinates the proxy's searches and applies all index changes."""
 
@@ -50,7 +52,6 @@ def workloads(cluster: ProxiedCluster, node: NodeReport) -> dict[str, Workload]:
     }
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("fault", [ProxiedCluster.kill, ProxiedCluster.switch_over])
 @pytest.mark.parametrize("has_first_slot", [True, False])
 def test_clients_without_retries_do_not_notice_a_failover(
@@ -86,7 +87,6 @@ def test_migration_ends_only_when_all_vectors_of_a_large_document_are_indexed(
     cluster.move_slots("0", source)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "takes_all_slots",
     [True, pytest.param(False, marks=pytest.mark.extended("test_clients_do_not_notice_slot_migrations"))],
@@ -139,7 +139,6 @@ def test_search_on_an_incomplete_index_gets_loading_and_other_commands_are_serve
                 assert info[info.index(b"Index Errors") + 1][-1] == b"OOM failure"
 
 
-@pytest.mark.extended
 def test_stalled_backfill_is_reported_and_ends_the_wait_of_a_planned_step(cluster: ProxiedCluster) -> None:
     primary = cluster.other_primary(FIRST_SLOT_KEY)
     stall = f"{primary.name} has stopped building its search indexes at 0 %"
@@ -192,7 +191,6 @@ def test_search_at_a_proxy_is_retried_by_the_proxy_while_a_slot_is_open(cluster:
     waiting.disconnect()
 
 
-@pytest.mark.extended("test_clients_without_retries_do_not_notice_a_failover")
 def test_search_fails_instead_of_omitting_a_hung_shard() -> None:
     with search_cluster(nodes=2) as cluster:
         first, other = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
@@ -202,7 +200,6 @@ def test_search_fails_instead_of_omitting_a_hung_shard() -> None:
         assert_finds_all(raw_client(first.port))
 
 
-@pytest.mark.extended("test_clients_without_retries_do_not_notice_a_failover")
 def test_search_continues_when_a_hung_primary_is_replaced(cluster: ProxiedCluster) -> None:
     first, other = cluster.primary_of(FIRST_SLOT_KEY), cluster.other_primary(FIRST_SLOT_KEY)
     replica = cluster.wait_for_replica(other)

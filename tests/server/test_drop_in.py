@@ -17,6 +17,8 @@ from support.waiting import wait_until
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["pytester"]
 
 

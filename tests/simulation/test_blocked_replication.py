@@ -28,6 +28,8 @@ from pycluster.cluster.controller.replication_health import GRACE_PERIOD_MS, Rep
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.map.cluster_map import ShardRecord
 
+pytestmark = pytest.mark.extended
+
 FAILOVER_MS = 9_000
 
 
@@ -290,7 +292,6 @@ def test_invariants_detect_a_promotion_without_fencing():
         run()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("seed", (1, 2, 3, 4) if RUN_ALL else (1, 4))
 def test_invariants_hold_when_blocked_replication_meets_other_faults(seed):
     only = ("block_replication", "block_replication", "kill_node", "kill_bus", "switch_over", "move_slots")

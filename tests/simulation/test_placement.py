@@ -16,6 +16,8 @@ from pycluster.cluster.map.placement_changes import (
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.messages import PlacementState
 
+pytestmark = pytest.mark.extended
+
 
 def start_placed_cluster(replicas: int = 1) -> tuple[World, PlacementActions]:
     world = start_cluster(1, shards=4, replicas=replicas, pace=4.0)
@@ -41,7 +43,6 @@ def assignments(world: World) -> object:
     return cluster_map.members, [(shard.shard_id, shard.slots) for shard in cluster_map.shards]
 
 
-@pytest.mark.gate_cases("1-1")
 @pytest.mark.parametrize("ack_replicas", [0, 1])
 @pytest.mark.parametrize("seed", range(1, 9))
 def test_hosts_and_zones_come_and_go_under_random_faults(seed, ack_replicas):
@@ -49,12 +50,10 @@ def test_hosts_and_zones_come_and_go_under_random_faults(seed, ack_replicas):
     assert run.world.invariants.newest.placement.is_auto
 
 
-@pytest.mark.extended
 def test_host_that_fails_while_voters_are_replaced_keeps_its_in_sync_replicas():
     assert run_plan(Plan(seed=221, steps=10, is_auto_placement=True)).world.invariants.primary_changes
 
 
-@pytest.mark.extended
 def test_failover_does_not_wait_for_a_host_that_was_declared_lost():
     plan = Plan(seed=422, ack_replicas=1, steps=10, is_auto_placement=True)
     assert run_plan(plan).world.invariants.primary_changes
@@ -183,7 +182,6 @@ def test_cluster_shrinks_to_one_host_that_was_not_the_voter():
     assert cluster_map.voters == (cluster_map.hosts[0].host_id,)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_shards_that_cannot_acknowledge_writes_after_a_loss_are_merged(replicas):
     world = start_cluster(

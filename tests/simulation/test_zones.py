@@ -32,6 +32,8 @@ from support.tiers import RUN_ALL
 
 from pycluster.cluster.controller.view_builder import build_view
 
+pytestmark = pytest.mark.extended
+
 LAYOUTS = {
     "one replica in each other zone": ("abcabc", {"replicas": 2, "ack_replicas": 1}),
     "a replica in the primary's zone": ("aabbcc", {"replicas": 3, "ack_replicas": 1}),
@@ -137,7 +139,6 @@ def test_every_write_after_a_change_of_primary_is_confirmed_in_another_zone(even
     assert checked[-1] is not old
 
 
-@pytest.mark.extended("random faults on five hosts take several seconds for each seed")
 @pytest.mark.parametrize("seed", range(6))
 def test_random_faults_keep_the_invariants(seed):
     world = start_zoned_cluster(seed, "aabbc", shards=2, replicas=3, ack_replicas=1 + seed % 2)

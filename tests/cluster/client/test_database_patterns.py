@@ -41,6 +41,8 @@ from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.writing.intake import ChangeIntake
 from pycluster.client.patterns.writing.journal import Journal
 
+pytestmark = pytest.mark.extended
+
 
 class Database:
     """An SQLite key-value table."""
@@ -393,7 +395,6 @@ def test_set_replaces_an_unwritten_value_and_expires_only_after_the_write(
         assert 60 < cluster.ttl(cache.prefix + "long") <= 600
 
 
-@pytest.mark.gate_cases("pycluster")
 def test_write_through_saves_only_after_a_pending_change(
     scripted: tuple[str, int], database: Database
 ) -> None:

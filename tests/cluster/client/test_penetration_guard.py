@@ -28,6 +28,8 @@ from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.slots import key_slot
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 FILTER = "shop:guard:users"
 RECORD = "{shop:guard:users}:record"
 STAGING = "{shop:guard:users}:staging"

@@ -20,6 +20,8 @@ from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
 from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS
 
+pytestmark = pytest.mark.extended
+
 FORKED = multiprocessing.get_context("fork")
 
 
