@@ -5,6 +5,7 @@
 
 import subprocess
 import sys
+import tomllib
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -248,7 +249,16 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
             assert (node.dbsize(), node.info("memory")["value_compression"]) == (4_000, "yes")
 
 
+@pytest.fixture
+def _old_release_needs_a_resync(before: Path) -> None:
+    """Skip a test that imitates the damaged replicas or AOFs of the releases before 0.8.0."""
+    version = tomllib.loads((before / "pyproject.toml").read_text())["project"]["version"]
+    if not version.startswith(resync.AFFECTED_RELEASES):
+        pytest.skip("the old version needs no resync")
+
+
 @pytest.mark.timeout(0)
+@pytest.mark.usefixtures("_old_release_needs_a_resync")
 @pytest.mark.parametrize(
     ("procedure", "settings"),
     [
@@ -302,6 +312,7 @@ def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
             assert (node.dbsize(), node.function_list()) == (1, [])
 
 
+@pytest.mark.usefixtures("_old_release_needs_a_resync")
 @pytest.mark.parametrize("commands", [["restart --rolling"], ["down", "up --detach"]])
 def test_aof_that_lacks_an_expiry_is_rewritten_before_the_upgrade(
     before: Path, tmp_path: Path, commands: list[str]
