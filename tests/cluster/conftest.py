@@ -10,6 +10,7 @@ from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.forked_clusters import fork_with_lifeline
 from support.tiers import RUN_ALL
+from unit.cluster.conftest import no_fsync  # noqa: F401
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.testing import local_cluster

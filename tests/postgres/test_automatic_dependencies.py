@@ -20,6 +20,8 @@ from pycluster.client.patterns import Cache, Database
 from pycluster.client.patterns.database import psycopg_hooks, relations
 from pycluster.client.patterns.freshness.recording import Recording
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize(
     ("query", "write"),

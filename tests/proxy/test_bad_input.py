@@ -16,6 +16,8 @@ from support.threads import run_concurrently
 from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 GROWTH_BYTES_MAX = 128 * MEBIBYTE
 """The most memory that one client may add to the proxy. Each test would need much more without a bound."""
 
@@ -112,7 +114,6 @@ def test_unsupported_command_gets_an_error_and_keeps_the_connection(
         assert (executed.text.split()[0], after.text) == (b"EXECABORT", b"OK")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("protocol", ["redis", "memcached"])
 @pytest.mark.parametrize("value_bytes", [10_000, 4 * MEBIBYTE])
 def test_unread_replies_use_bounded_memory(
@@ -140,7 +141,6 @@ def test_unread_replies_use_bounded_memory(
         check_memory()
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["GET", "MGET", "GETEX", "memcached get"])
 def test_clients_that_do_not_read_hold_few_replies(
     cluster: ProxiedCluster, bystander: Callable[[], None], kind: str

@@ -59,19 +59,15 @@ FIRST_TIER = (
     "cluster/client/test_limits.py::test_concurrent_threads_cannot_exceed_the_limit",
 )
 
-# This file in a listed folder runs several buses in real time.
-_TIERS = dict.fromkeys(FIRST_TIER, "1") | {"unit/cluster/test_peers.py": "2"}
-
 
 def tier_of(name: str) -> str:
-    """Return the tier, "1" or "2", of a test that is named like an entry. The most specific entry applies."""
-    entries = [entry for entry in _TIERS if entry == name or _contains(entry, name)]
-    return _TIERS[max(entries, key=len)] if entries else "2"
+    """Return the tier, "1" or "2", of a test that is named like an entry."""
+    return "1" if any(entry == name or _contains(entry, name) for entry in FIRST_TIER) else "2"
 
 
 def tiers_in(path: str) -> set[str]:
     """Return the tiers that the tests in a folder or file can have."""
-    return {tier_of(path), *(tier for entry, tier in _TIERS.items() if _contains(path, entry))}
+    return {tier_of(path), *("1" for entry in FIRST_TIER if _contains(path, entry))}
 
 
 def _contains(outer: str, inner: str) -> bool:

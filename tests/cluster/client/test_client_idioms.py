@@ -13,6 +13,8 @@ from redis.cluster import RedisCluster
 
 from pycluster.client import AsyncCluster, Cluster
 
+pytestmark = pytest.mark.extended
+
 
 def _results(client: Any, idioms: list[Idiom]) -> list[Any]:
     client.flushall()

@@ -24,6 +24,8 @@ from pycluster.client.patterns import (
 )
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
+pytestmark = pytest.mark.extended
+
 RANKINGS = ("s3fifo", "wtinylfu", "lru", "lfu", "lrm", "random")
 POLICIES = [
     *(f"{scope}-{ranking}" for scope in ("allkeys", "volatile") for ranking in RANKINGS),

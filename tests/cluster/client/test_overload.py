@@ -20,7 +20,7 @@ def observe(mode: str, library: str, cluster: LocalCluster) -> Any:
     return json.loads(done.stdout)
 
 
-@pytest.mark.gate_cases("threads", "tasks")
+@pytest.mark.gate_cases("threads")
 @pytest.mark.parametrize("mode", ["threads", "greenlets", "tasks"])
 def test_overload_causes_no_wrong_result_outage_or_starvation(
     pycluster_cluster: LocalCluster, mode: str
