@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -41,14 +42,16 @@ def test_redirects_retries_and_reconnects_emit_events(shell: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def exported() -> tuple[InMemorySpanExporter, InMemoryMetricReader]:
+def exported() -> Iterator[tuple[InMemorySpanExporter, InMemoryMetricReader]]:
     """Install in-memory exporters. Module-scoped, because OpenTelemetry can be set up once per process."""
     spans, metric_reader = InMemorySpanExporter(), InMemoryMetricReader()
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(spans))
     trace.set_tracer_provider(provider)
     metrics.set_meter_provider(MeterProvider([metric_reader]))
-    return spans, metric_reader
+    yield spans, metric_reader
+    # The provider stays installed, so the exporter would otherwise retain the spans of all later tests.
+    spans.shutdown()
 
 
 def test_commands_produce_spans_with_error_codes_and_duration_metrics(
