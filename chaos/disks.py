@@ -1,4 +1,4 @@
-"""Small file systems that a fault can fill, or that lose unsynced data in a power cut."""
+"""Small file systems that a fault can fill or freeze, or that lose unsynced data in a power cut."""
 
 import fcntl
 import os
@@ -15,6 +15,9 @@ IMAGE_BYTES = 512 << 20
 """XFS needs at least 300 MB. The image is a sparse file."""
 # From linux/ext4.h. XFS uses the same numbers.
 IOC_SHUTDOWN, SHUTDOWN_NOLOGFLUSH = 0x8004587D, 2
+FREEZE_S_MAX = 120
+_THAW_SCRIPT = 'timeout "$1" head -n 1; exec fsfreeze --unfreeze "$2"'
+"""Thaws after a line of input, at the end of the input, or after the timeout."""
 
 
 class DiskImage:
@@ -35,6 +38,33 @@ class DiskImage:
 
     def __exit__(self, *exc_info: object) -> None:
         _run("umount", "--lazy", str(self._path))
+
+    @contextmanager
+    def frozen(self, *, timeout_s: int = FREEZE_S_MAX) -> Iterator[None]:
+        """Stall every write during the block, including the page faults of mapped files. Reads continue.
+
+        A process that waits for a frozen file system cannot be killed. A separate process therefore thaws it,
+        also if the caller dies or is still in the block after `timeout_s`.
+        """
+        # Without the mount, this would freeze the file system that contains the image.
+        if not self._path.is_mount():
+            raise OSError(f"{self._image} is not mounted at {self._path}")
+        with subprocess.Popen(
+            ["sh", "-c", _THAW_SCRIPT, "thaw", str(timeout_s), str(self._path)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            start_new_session=True,
+        ) as thawer:
+            try:
+                _run("fsfreeze", "--freeze", str(self._path))
+                yield
+                if thawer.poll() is not None:
+                    raise TimeoutError(f"{self._path} was thawed early, after {timeout_s} s")
+            finally:
+                _, error = thawer.communicate(b"\n")
+        if thawer.returncode:
+            raise OSError(f"cannot thaw {self._path}: {error.decode().strip()}")
 
     def lose_unsynced_data(self) -> None:
         """Discard the page cache and the uncommitted journal, and mount the image again."""
