@@ -19,6 +19,7 @@ class Impact:
     Attributes:
         notes: Consequences that lose no data, such as a lower memory limit.
         losses: Data that the change evicts or deletes.
+        risks: Weaker guarantees and disconnected clients. They lose no data, but are confirmed too.
         refusal: If not empty, the error of a command that has neither `--yes` nor a terminal. Otherwise such
             a command only warns.
         remedy: How to avoid the losses. It precedes the prompt.
@@ -26,13 +27,14 @@ class Impact:
 
     notes: Sequence[str] = ()
     losses: Sequence[str] = ()
+    risks: Sequence[str] = ()
     refusal: str = ""
     remedy: str = ""
 
     @property
     def lines(self) -> list[str]:
-        """The notes, and a warning for each loss."""
-        return [*self.notes, *(f"warning: {loss}" for loss in self.losses)]
+        """The notes, and a warning for each loss and risk."""
+        return [*self.notes, *(f"warning: {each}" for each in (*self.losses, *self.risks))]
 
     def with_decompression(self, losses: Sequence[str]) -> Self:
         """Add the losses from switching `value-compression` off, which always need a confirmation."""
@@ -64,7 +66,7 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
         InputError: the impact has a `refusal`, and nobody can confirm it.
     """
     print_notes(impact.lines)
-    if not impact.losses or assume_yes:
+    if not (impact.losses or impact.risks) or assume_yes:
         return
     if not (os.isatty(0) and os.isatty(2) and is_foreground_job()):
         if impact.refusal:

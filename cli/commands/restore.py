@@ -2,6 +2,7 @@
 
 import signal
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,6 +15,7 @@ from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.slot_ranges import parse_slots
 from pycluster.supervisor.errors import InputError, SupervisorError, file_error
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import pluralize
 from pycluster.transfer.endpoints import (
@@ -24,8 +26,10 @@ from pycluster.transfer.endpoints import (
 )
 
 if TYPE_CHECKING:
+    from pycluster.transfer.backup.manifest import DataSet
     from pycluster.transfer.backup.reader import Backup
     from pycluster.transfer.backup.restore_plan import RestorePlan
+    from pycluster.transfer.backup.restore_run import RestoreRun
 
 
 @click.command(cls=SingleEndpointCommand)
@@ -103,8 +107,9 @@ def restore(
     --missing is required. --lost-slots and --lost-port default to --missing, and restore no users. The backup
     and all targets are checked before anything changes. FILE is a zip archive of a backup, or an RDB file.
 
-    Users that were deleted after the backup are created again, unless --match is given. A warning names them
-    first, and on a terminal the command asks for confirmation.
+    Keys that were deleted after the backup return, including cached values and sessions. A data set that has
+    keys gets none of the Python client's tags and locks. Deleted users return too, unless --match is given. A
+    warning names them first, and on a terminal the command asks for confirmation.
 
     \b
     Examples:
@@ -142,6 +147,8 @@ def restore(
             data = select_lost_data(data, lost) if lost else data
             if url is None:
                 targets = resolve_targets(path, data, plain_port, opens_ports=settings)
+                if plain_port is None:
+                    _check_skipped_indexes(backup, data, [each for each, _ in targets], path)
                 # A backup of shards has an unambiguous target, but that of a standalone server does not.
                 parts = [part for each, _ in targets if not each.plain_port for part in each.parts]
                 if any(part.slots is None for part in parts) and (warning := shards_target_warning(path)):
@@ -170,6 +177,18 @@ def restore(
         raise SupervisorError(str(exc)) from exc
     except OSError as exc:
         raise file_error(f"cannot read {where}", exc) from exc
+
+
+def _check_skipped_indexes(
+    backup: "Backup", selected: Sequence["DataSet"], restored: Sequence["DataSet"], path: Path
+) -> None:
+    """Raise InputError if a data set without keys has search indexes, but no target."""
+    from pycluster.transfer.backup.targets import missing_target_message
+
+    if data := [
+        each for each in selected if each not in restored and backup.search_definitions(each).indexes
+    ]:
+        raise InputError(missing_target_message(data, format_command("up", path)))
 
 
 def _verify_backup(backup: "Backup") -> None:
@@ -206,13 +225,11 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
                 raise
             reason = "interrupted" if isinstance(exc, KeyboardInterrupt) else str(exc)
             done = "nothing was restored"
-            if counts.restored and not plan.dry_run:
-                done = _describe_partial_restore(counts.restored, is_intact=run.is_target_intact)
+            if run.has_begun:
+                for line in lines:
+                    click.echo(line)
                 rerun = "the same command" if plan.lost or plan.replace else "with --missing"
-                done += f"; rerun {rerun} to restore the rest"
-            if counts.unconfirmed and not plan.dry_run:
-                unknown = f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation"
-                done = f"{done}; {unknown}" if counts.restored else unknown
+                done = f"{_describe_progress(run)}; rerun {rerun} to restore the rest"
             if isinstance(exc, KeyboardInterrupt):
                 click.echo(f"{reason}: {done}", err=True)
                 raise
@@ -225,9 +242,17 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
         raise SupervisorError(run.failure_reason)
 
 
-def _describe_partial_restore(restored: int, *, is_intact: bool) -> str:
-    if restored == 1:
-        outcome = "and remains in the target" if is_intact else "but may have been lost since"
-        return f"1 key was restored {outcome}"
-    outcome = " and remain in the target" if is_intact else ", but some may have been lost since"
-    return f"{restored} keys were restored{outcome}"
+def _describe_progress(run: "RestoreRun") -> str:
+    """Describe the keys that a failed restore has written."""
+    counts, parts = run.counts, []
+    if counts.restored == 1:
+        outcome = "and remains in the target" if run.is_target_intact else "but may have been lost since"
+        parts.append(f"1 key was restored {outcome}")
+    elif counts.restored:
+        outcome = (
+            " and remain in the target" if run.is_target_intact else ", but some may have been lost since"
+        )
+        parts.append(f"{counts.restored} keys were restored{outcome}")
+    if counts.unconfirmed:
+        parts.append(f"{pluralize(counts.unconfirmed, 'key')} may have been written without confirmation")
+    return "; ".join(parts) or "no keys were restored"

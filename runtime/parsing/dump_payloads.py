@@ -4,8 +4,6 @@ Source: ``rdb.h`` and ``lzf_d.c`` of Redis.
 """
 
 TYPE_STRING = 0
-TYPE_HASH = 4
-TYPE_HASH_LISTPACK = 16
 
 _LENGTH_14_BITS, _LENGTH_32_BITS, _INTEGER, _LZF = 0x40, 0x80, 0xC0, 0xC3
 _LZF_LITERALS_MAX = 32
@@ -13,7 +11,7 @@ _LZF_LONG_MATCH = 7
 
 
 def string_start(payload: bytes, bytes_max: int) -> bytes:
-    """Return up to `bytes_max` bytes of the string or listpack in a payload, or b"" for an integer.
+    """Return up to `bytes_max` bytes of the string in a payload, or b"" for an integer.
 
     The result for corrupt compressed data is arbitrary. RESTORE rejects such a payload.
     """

@@ -281,10 +281,11 @@ def test_restore_skips_users_if_any_target_keyspace_has_data(tmp_path: Path) -> 
             redis.Redis.from_url(cluster.plain_url) as plain,
         ):
             plain.set("old", 1)
-            assert "users" not in succeed(*target_args)
+            assert "skipped the default user" in succeed(*target_args)
             assert slots.get("new") == b"1"
             plain.flushall()
-            assert "users" not in succeed(*target_args, "--plain-port", plain_port_of(cluster))
+            output = succeed(*target_args, "--plain-port", plain_port_of(cluster))
+            assert "skipped existing users, which all ports share: default" in output
             with redis.Redis.from_url(cluster.plain_url) as new_client:
                 assert new_client.get("new") == b"1"
 

@@ -1,4 +1,4 @@
-"""A restore undoes no invalidation and no release of a lock, and the backup of a full port fits that port."""
+"""A restore revives no tag and no lock, and the backup of a full port fits that port."""
 
 import random
 from collections.abc import Iterator
@@ -16,6 +16,7 @@ from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock, SemanticCache, SpreadKeys
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.supervisor.testing.local_cluster import LocalCluster
+from pycluster.transfer.backup.restore_run import DELETED_KEYS_NOTE
 
 TTL_S = 3_600
 TOKEN = "0123456789abcdef"
@@ -58,7 +59,7 @@ def restore(cluster: LocalCluster, *args: object) -> str:
 
 
 @pytest.mark.parametrize("mode", ["--missing", "--replace", "--replace --match *", "--lost-slots 0-16383"])
-def test_invalidated_values_stay_invalid(
+def test_deleted_values_return_and_invalidated_tags_do_not(
     cluster: LocalCluster, client: Any, tmp_path: Path, mode: str
 ) -> None:
     cache, spread = Cache(client, prefix="shop", compress_above=None), SpreadKeys(client)
@@ -90,25 +91,52 @@ def test_invalidated_values_stay_invalid(
     semantic.clear("tenant")
     spread.delete("hot")
 
-    assert "may have been invalidated" in restore(cluster, tmp_path / "backup", *mode.split())
-    assert {page(size)[:3] for size in sizes} == {"new"}
-    assert [cache.get("before"), cache.get("after"), django.get("versioned"), spread.get("hot")] == [None] * 4
-    assert semantic.get("question", namespace="tenant") is None
+    assert "skipped 1 cache tag " in restore(cluster, tmp_path / "backup", *mode.split())
+    assert [cache.get("before"), cache.get("after")] == [None, None]
+    assert {page(size)[:3] for size in sizes} == {"old"}
+    assert (django.get("versioned"), spread.get("hot")) == ("old", b"old")
+    assert client.keys("semantic:*:" + "?" * 32)
 
 
-def test_cached_values_are_restored_only_if_no_port_has_keys(
+def test_dry_run_and_restore_state_that_deleted_keys_return(
+    cluster: LocalCluster, client: Any, tmp_path: Path
+) -> None:
+    client.set("kept", 1)
+    run(cluster, "backup", tmp_path / "backup")
+    for options in (["--dry-run"], []):
+        assert DELETED_KEYS_NOTE in run(cluster, "restore", tmp_path / "backup", "--replace", *options)
+
+
+def test_only_the_keys_of_the_same_data_set_exclude_tags(
     cluster: LocalCluster, client: Any, plain: Any, tmp_path: Path
 ) -> None:
     cache = Cache(client)
     cache.set("page", "text", TTL_S, tags=["pages"])
     client.set("cdc:{1}:shop:public.orders", TOKEN, ex=TTL_S)
-    run(cluster, "backup", tmp_path / "backup")
-    client.flushall()
     plain.set("order", "paid")
-    assert "skipped 3 cache keys" in restore(cluster, tmp_path / "backup", "--only", "slots")
-    plain.flushall()
-    assert "skipped 1 cache key " in restore(cluster, tmp_path / "backup")
-    assert cache.get("page") == "text"
+    run(cluster, "backup", tmp_path / "backup")
+    for option in ("--only=slots", "--missing"):
+        client.flushall()
+        summary = restore(cluster, tmp_path / "backup", option)
+        assert summary.endswith("; skipped 1 key of a PostgreSQL follower")
+        assert cache.get("page") == "text"
+
+
+def test_load_locks_are_skipped_in_a_data_set_with_keys(
+    cluster: LocalCluster, client: Any, tmp_path: Path
+) -> None:
+    cache = Cache(client)
+
+    @cache.cached(ttl=TTL_S, key="page")
+    def page() -> str:
+        return run(cluster, "backup", tmp_path / "backup")
+
+    page()
+    client.flushall()
+    client.set("other", 1)
+    assert restore(cluster, tmp_path / "backup", "--missing").startswith(
+        "0 keys restored; skipped 1 lock key"
+    )
 
 
 @pytest.mark.parametrize("mode", ["--missing", "--replace"])
@@ -209,7 +237,6 @@ def test_no_prefix_revives_a_tag(cluster: LocalCluster, client: Any, tmp_path: P
         cache.invalidate("users")
     output = run(cluster, "restore", tmp_path / "backup", "--replace")
     assert [cache.get("page") for cache in caches] == [None] * 4
-    assert "because the cluster has keys" in output
     assert "'page:etag:users'" in output
 
 

@@ -7,21 +7,26 @@ from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, user_name
 from pycluster.transfer.backup.sources import fetch_functions
 from pycluster.transfer.errors import TargetError
-from pycluster.transfer.replies import as_target_error, is_unknown_command, raise_first_error
+from pycluster.transfer.replies import as_target_error, decode, is_unknown_command, raise_first_error
 
 _DEFAULT_USER_RULES = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-payload", "alldbs"})
 """The rules that an unmodified default user can have in any Redis or Valkey version."""
 _INVALID_RULE = "pycluster-dry-run"
 
 
-def functions_to_restore(client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool) -> list[str]:
-    """Return the names of libraries that the target lacks or, with `replace`, has in a different version."""
-    existing = fetch_functions(client) if functions else {}
-    return [
-        name
-        for name, code in functions.items()
-        if name not in existing or (replace and existing[name] != code)
-    ]
+def functions_to_restore(
+    client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool
+) -> tuple[list[str], list[str]]:
+    """Return the names of the libraries to load, and of those that the target keeps in a different version.
+
+    An interrupted restore may have loaded a library on only some primaries.
+    """
+    found = [fetch_functions(client, node) for node in client.primaries] if functions else []
+    loaded, kept = list[str](), list[str]()
+    for name, code in functions.items():
+        if other_versions := {each.get(name) for each in found} - {code}:
+            (loaded if replace or other_versions == {None} else kept).append(name)
+    return loaded, kept
 
 
 def functions_missing_on_some_primaries(client: Cluster[bytes]) -> dict[str, str]:
@@ -54,6 +59,16 @@ def users_to_restore(
         for line in _normalize_user_lines(backup)
         if user_name(line) not in preserved and users.get(user_name(line)) != line
     ]
+
+
+def users_on_all_nodes(client: Cluster[bytes], backup: Sequence[str], existing: Sequence[str]) -> list[str]:
+    """Return the ``existing`` lines without those that an interrupted restore has set on only some nodes."""
+    with as_target_error("cannot list users"):
+        replies = client.execute_all("ACL", "LIST", replicas=True)
+        raise_first_error(replies)
+    everywhere = set.intersection(*({*map(decode, lines)} for lines in replies.values()))
+    incomplete = {*backup} - everywhere
+    return [line for line in existing if line not in incomplete]
 
 
 def describe_user_changes(restored: Sequence[str], existing: Sequence[str]) -> list[str]:

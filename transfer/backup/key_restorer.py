@@ -15,12 +15,7 @@ from pycluster.client.slots import key_slot
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
 from pycluster.transfer.backup.dump_file import Record
-from pycluster.transfer.backup.dumped_keys import (
-    is_ambiguous_tag,
-    is_cache_key,
-    is_follower_key,
-    is_lock_key,
-)
+from pycluster.transfer.backup.dumped_keys import is_ambiguous_tag, is_follower_key, is_lock_key, is_tag_key
 from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.sources import ALL_SLOTS
@@ -60,7 +55,8 @@ class RestoreCounts:
         replaced: restored keys that overwrote an existing key. Only counted in a dry run.
         already_present: already existed and were left unchanged.
         expired: skipped because they had expired.
-        cache_keys: skipped because restoring them could undo an invalidation.
+        tag_keys: skipped because restoring them could undo an invalidation.
+        follower_keys: skipped because they are tags or leases of a PostgreSQL follower.
         lock_keys: skipped because their locks may have been released, or may have a new holder.
         unmatched: skipped because they match no pattern.
         rejected: rejected because the target does not support their value.
@@ -70,14 +66,15 @@ class RestoreCounts:
         written_bytes: the part of `selected_bytes` whose keys are written.
         persistent_bytes: the part of `written_bytes` whose keys have no expiry.
         large_sizes: the sizes of the existing keys that exceed a batch.
-        ambiguous_keys: the first `cache_keys` of each file that could also be an application's keys.
+        ambiguous_keys: the first `tag_keys` of each file that could also be an application's keys.
     """
 
     restored: int = 0
     replaced: int = 0
     already_present: int = 0
     expired: int = 0
-    cache_keys: int = 0
+    tag_keys: int = 0
+    follower_keys: int = 0
     lock_keys: int = 0
     unmatched: int = 0
     rejected: int = 0
@@ -95,8 +92,8 @@ class RestoreCounts:
     @property
     def processed_count(self) -> int:
         """The total number of keys processed."""
-        skipped = self.already_present + self.expired + self.cache_keys + self.lock_keys + self.unmatched
-        return self.restored + skipped + self.rejected
+        skipped = self.already_present + self.expired + self.tag_keys + self.follower_keys + self.lock_keys
+        return self.restored + skipped + self.unmatched + self.rejected
 
 
 @attrs.frozen(kw_only=True)
@@ -106,7 +103,7 @@ class RestoreOptions:
     Attributes:
         matches: a predicate that selects keys, or None for all keys.
         replace: overwrite keys that already exist.
-        has_data: the cluster has keys, so cached values, tags and locks are skipped.
+        has_data: the data set had keys before the restore, so tags and locks are skipped.
         dry_run: count without changing anything.
     """
 
@@ -127,7 +124,7 @@ class KeyRestorer:
 
     def __init__(self, backup: Backup, options: RestoreOptions, on_progress: Callable[[int], None]) -> None:
         self._backup = backup
-        self.options = options
+        self._options = options
         self.new_databases: dict[int, range] = {}
         """The databases that `--settings` will add, by plain port. A dry run treats them as empty."""
         self._on_progress = on_progress
@@ -150,7 +147,13 @@ class KeyRestorer:
         return sum(worker.counts.restored for worker in self._retry_workers)
 
     def restore(
-        self, data: DataSet, endpoint: Endpoint, *, slots: int = ALL_SLOTS, is_retry: bool = False
+        self,
+        data: DataSet,
+        endpoint: Endpoint,
+        *,
+        slots: int = ALL_SLOTS,
+        has_data: bool = False,
+        is_retry: bool = False,
     ) -> None:
         """Restore a data set's keys in the bitmap `slots` into `endpoint`. A retry is counted separately.
 
@@ -159,23 +162,23 @@ class KeyRestorer:
             BackupError: an RDB file cannot be read.
             ClusterError: the target is not responding.
         """
-        cancelled = threading.Event()
+        cancelled, options = threading.Event(), attrs.evolve(self._options, has_data=has_data)
         owner_keys: set[tuple[int, bytes]] = set()
         for are_supplements in (False, True):
             workers = [
-                _PartWorker(self._backup, part, slots, owner_keys, endpoint, self.options, cancelled)
+                _PartWorker(self._backup, part, slots, owner_keys, endpoint, options, cancelled)
                 for part in data.parts
                 if part.is_supplement == are_supplements
             ]
             (self._retry_workers if is_retry else self._workers).extend(workers)
             self._run(workers, self.new_databases.get(data.plain_port, range(0)), cancelled)
 
-    def count(self, data: DataSet, endpoint: Endpoint, slots: int) -> RestoreCounts:
+    def count(self, data: DataSet, endpoint: Endpoint, slots: int, *, has_data: bool) -> RestoreCounts:
         """Return the counts of a dry run that keeps existing keys. Raises the errors of `restore`."""
-        options = attrs.evolve(self.options, replace=False, dry_run=True)
+        options = attrs.evolve(self._options, replace=False, dry_run=True)
         counter = KeyRestorer(self._backup, options, lambda _done: None)
         counter.new_databases = self.new_databases
-        counter.restore(data, endpoint, slots=slots)
+        counter.restore(data, endpoint, slots=slots, has_data=has_data)
         return counter.counts
 
     def _run(
@@ -292,11 +295,11 @@ class _PartWorker:
                 counts.already_present += 1
                 counts.large_sizes += [size_bytes] if size_bytes > BATCH_BYTES_MAX else []
                 counts.selected_bytes += size_bytes
-            elif is_follower_key(key, value) or (
-                options.has_data and is_cache_key(key, value, has_expiry=expiry_ms is not None)
-            ):
-                counts.cache_keys += 1
-                if len(counts.ambiguous_keys) < REJECTIONS_MAX and is_ambiguous_tag(key, value):
+            elif is_follower_key(key, value):
+                counts.follower_keys += 1
+            elif options.has_data and is_tag_key(key, value, has_expiry=expiry_ms is not None):
+                counts.tag_keys += 1
+                if len(counts.ambiguous_keys) < REJECTIONS_MAX and is_ambiguous_tag(key):
                     counts.ambiguous_keys.append(f"{key!r:.100}".removeprefix("b"))
             elif options.has_data and is_lock_key(value):
                 counts.lock_keys += 1

@@ -13,7 +13,7 @@ from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.hints import format_command
 from pycluster.transfer.backup.availability import check_writable
 from pycluster.transfer.backup.functions_and_users import describe_user_changes
-from pycluster.transfer.backup.key_restorer import MEMORY_TOLERANCE, KeyRestorer
+from pycluster.transfer.backup.key_restorer import MEMORY_TOLERANCE, KeyRestorer, RestoreCounts
 from pycluster.transfer.backup.manifest import DataSet
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_plan import RestorePlan, RestoreTarget
@@ -137,9 +137,13 @@ class RestoreChecks:
             message = problem.removesuffix(f"; {CAPACITY_REMEDY}") + advice
         return self._plan.name_data_set(target.data, message)
 
+    def _count(self, target: RestoreTarget) -> RestoreCounts:
+        slots = self._plan.slots_of(target.data)
+        return self._restorer.count(target.data, target.endpoint, slots, has_data=target.has_data)
+
     def _selected_fraction(self, target: RestoreTarget, _unix_ms: float) -> float:
         """Return the fraction of the data, by size, that the target will have after the restore."""
-        counts = self._restorer.count(target.data, target.endpoint, self._plan.slots_of(target.data))
+        counts = self._count(target)
         return counts.selected_bytes / max(counts.total_bytes, 1)
 
     def _check_capacity(self, target: RestoreTarget) -> str:
@@ -150,7 +154,7 @@ class RestoreChecks:
         data, state = target.data, attrs.evolve(target.state, keys=0)
         if state.free_bytes is None or fits_entirely(data, state):
             return ""
-        counts = self._restorer.count(data, target.endpoint, self._plan.slots_of(data))
+        counts = self._count(target)
         largest_bytes = max(counts.large_sizes, default=0)
         if self._plan.replace and largest_bytes > max(state.free_bytes, state.data_bytes / 2):
             problem = "replacing the largest key may fail with OOM; if it does, delete it or raise maxmemory"

@@ -80,10 +80,15 @@ class RestoreTarget:
     """The search indexes of the backup."""
     indexes: IndexCopier
 
+    @property
+    def has_data(self) -> bool:
+        """Whether the data set had keys before the restore."""
+        return bool(self.state.keys)
+
 
 def cluster_has_data(plan: RestorePlan, targets: Sequence[RestoreTarget]) -> bool:
     """Return whether any keyspace of the cluster has keys. An unavailable keyspace may have keys."""
-    if any(each.state.keys for each in targets):
+    if any(each.has_data for each in targets):
         return True
     endpoints = [] if plan.path is None else endpoints_by_port(plan.path).values()
     try:

@@ -1,6 +1,6 @@
 """Orchestrates a restore: inspect the target, run preflight checks, restore, and report the result."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 
@@ -51,6 +51,10 @@ RETRY_ROUNDS_MAX = 5
 over.
 """
 PROBE_TIMEOUT_S = 2.0
+DELETED_KEYS_NOTE = (
+    "a restore also brings back keys that were deleted after the backup, including cached values and "
+    "sessions; a value stays invalid if its tag was invalidated"
+)
 
 
 class RestoreRun:
@@ -65,6 +69,7 @@ class RestoreRun:
 
     Attributes:
         warnings: Messages that do not make the restore fail.
+        has_begun: The checks have passed, so the target may have changed.
     """
 
     def __init__(
@@ -83,6 +88,7 @@ class RestoreRun:
         self._eviction_advice = ""
         self._failures: list[str] = []
         self.warnings: list[str] = []
+        self.has_begun = False
         self._confirm = confirm
         self._users = UserRestorer(backup, plan, report, self.warnings.append, self._failures.append)
         options = RestoreOptions(matches=plan.key_matcher(), replace=plan.replace, dry_run=plan.dry_run)
@@ -109,12 +115,11 @@ class RestoreRun:
             targets = self._targets = [
                 self._inspect_target(clients, data, endpoint, change) for data, endpoint in plan.targets
             ]
-            has_data = cluster_has_data(plan, targets)
-            self._restorer.options = attrs.evolve(self._restorer.options, has_data=has_data)
             existing_users, users = tuple[str, ...](), list[str]()
             if not (plan.patterns or plan.lost):
                 existing_users = fetch_users(targets[0].client)
-                users = self._users.users_to_restore(targets[0].client, existing_users, is_new=not has_data)
+                is_new = not cluster_has_data(plan, targets)
+                users = self._users.users_to_restore(targets[0].client, existing_users, is_new=is_new)
             if change and plan.dry_run:
                 self._report("\n".join(change.describe()))
             elif change:
@@ -122,13 +127,24 @@ class RestoreRun:
             self._checks.confirm_uncompressed_restore(self._targets)
             self._checks.check_targets(self._targets)
             self._checks.confirm_users(users, existing_users)
+            self.has_begun = not plan.dry_run
             if change and not plan.dry_run:
                 change.commit()
                 self._targets = [self._reconnect(clients, each, change) for each in self._targets]
+            # Users come first, because a resumed restore finds keys and must not change the default user.
+            # With a URL they come last, because they may invalidate the URL's credentials.
+            if plan.path is not None:
+                self._restore_users(users, existing_users)
             restored = self._restore_all()
-            if not plan.dry_run:
-                self._users.apply(self._targets[0].client, users)
-        self._report(describe_counts(self.counts, dry_run=plan.dry_run, has_data=has_data))
+            if plan.path is None:
+                self._restore_users(users, existing_users)
+        self._report_result(restored)
+
+    def _report_result(self, restored: Sequence[RestoreTarget]) -> None:
+        plan = self._plan
+        self._report(describe_counts(self.counts, dry_run=plan.dry_run))
+        if self.counts.restored and any(each.has_data for each in restored):
+            self._report(DELETED_KEYS_NOTE)
         if keys := ", ".join(self.counts.ambiguous_keys):
             self.warnings.append(f"skipped keys that are indistinguishable from cache tags, including {keys}")
         if plan.patterns and self.counts.processed_count == self.counts.unmatched:
@@ -147,12 +163,16 @@ class RestoreRun:
             self._report(f"search indexes {would}restored: {join_counted(indexes)}")
         if aliases := [alias for each in restored for alias in each.indexes.alias_descriptions]:
             self._report(f"index aliases {would}restored: {join_counted(aliases)}")
-        if users:
-            names = [user_name(line) for line in users]
-            self._report(f"users {would}restored: {join_counted(names)}")
-        for name in users_with_new_passwords(users, existing_users):
+
+    def _restore_users(self, users: Sequence[str], existing: Sequence[str]) -> None:
+        is_dry = self._plan.dry_run
+        if not is_dry:
+            self._users.apply(self._targets[0].client, users)
+        if names := [user_name(line) for line in users]:
+            self._report(f"users {'would be ' if is_dry else ''}restored: {join_counted(names)}")
+        for name in users_with_new_passwords(users, existing):
             self._report(
-                f"the password of user {name} {'would change' if plan.dry_run else 'has changed'} to the one "
+                f"the password of user {name} {'would change' if is_dry else 'has changed'} to the one "
                 "in the backup; clients must log in with that password"
             )
 
@@ -194,7 +214,7 @@ class RestoreRun:
             try:
                 if plan.dry_run:
                     run_blocking(target.client, target.indexes.copy(target.definitions), dry_run=True)
-                    self._restorer.restore(target.data, target.endpoint, slots=plan.slots_of(target.data))
+                    self._restore_keys(target, plan.slots_of(target.data))
                 else:
                     self._restore(target)
             except TargetFullError as exc:
@@ -220,7 +240,7 @@ class RestoreRun:
         # Created before the keys arrive, the indexes need a backfill only for the target's own keys.
         run_blocking(target.client, target.indexes.copy(target.definitions))
         slots = self._plan.slots_of(target.data)
-        self._restorer.restore(target.data, target.endpoint, slots=slots)
+        self._restore_keys(target, slots)
         before, evicted = target.state, 0
         for _attempt in range(RETRY_ROUNDS_MAX):
             retry_on(
@@ -233,14 +253,19 @@ class RestoreRun:
                 target.indexes.wait_for_backfill(target.client)
                 return
             with connect_endpoint("target", target.endpoint, timeout_s=TIMEOUT_S) as client:
-                names = functions_to_restore(
+                names, _kept = functions_to_restore(
                     client, {name: target.data.functions[name] for name in target.functions}, replace=False
                 )
                 load_functions(client, [target.data.functions[name] for name in names])
                 run_blocking(client, target.indexes.copy(target.definitions))
-            self._restorer.restore(target.data, target.endpoint, slots=lost_slots, is_retry=True)
+            self._restore_keys(target, lost_slots, is_retry=True)
             before = state
         raise TargetError("the target's servers keep restarting or failing over")
+
+    def _restore_keys(self, target: RestoreTarget, slots: int, *, is_retry: bool = False) -> None:
+        self._restorer.restore(
+            target.data, target.endpoint, slots=slots, has_data=target.has_data, is_retry=is_retry
+        )
 
     def _persist(self, target: RestoreTarget) -> None:
         """Wait until the target has its data on disk. After a disk error, the restore continues and fails."""
@@ -293,8 +318,12 @@ class RestoreRun:
             data = attrs.evolve(data, functions=functions_missing_on_some_primaries(client))
             names = [*data.functions]
         elif not plan.patterns:
-            names = functions_to_restore(client, data.functions, replace=plan.replace)
-            names = [*data.functions] if is_new_port else names
+            names, kept = functions_to_restore(client, data.functions, replace=plan.replace)
+            if is_new_port:
+                names = [*data.functions]
+            elif kept:
+                message = "the target keeps its own function libraries, unless you use --replace"
+                self._report(plan.name_data_set(data, f"{message}: {join_truncated(kept)}"))
             definitions = self._backup.search_definitions(data)
         indexes = IndexCopier(plan.replace, self.warnings.append)
         return RestoreTarget(data, endpoint, client, state, names, definitions, indexes)
@@ -313,7 +342,7 @@ class RestoreRun:
             self.warnings.append(self._plan.name_data_set(target.data, warning))
 
 
-def describe_counts(counts: RestoreCounts, *, dry_run: bool, has_data: bool = False) -> str:
+def describe_counts(counts: RestoreCounts, *, dry_run: bool) -> str:
     """Summarize the key counts of a restore or dry run."""
     text = f"{pluralize(counts.restored, 'key')} {'would be ' if dry_run else ''}restored"
     if counts.replaced == 1:
@@ -326,9 +355,10 @@ def describe_counts(counts: RestoreCounts, *, dry_run: bool, has_data: bool = Fa
         text += f"; {counts.already_present} already existed and are unchanged"
     if counts.expired:
         text += f"; {counts.expired} {'has' if counts.expired == 1 else 'have'} expired"
-    if counts.cache_keys:
-        text += f"; skipped {pluralize(counts.cache_keys, 'cache key')} that may have been invalidated"
-        text += ", because the cluster has keys" if has_data else " by a PostgreSQL follower"
+    if counts.follower_keys:
+        text += f"; skipped {pluralize(counts.follower_keys, 'key')} of a PostgreSQL follower"
+    if counts.tag_keys:
+        text += f"; skipped {pluralize(counts.tag_keys, 'cache tag')} that may have been invalidated"
     if counts.lock_keys:
         text += f"; skipped {pluralize(counts.lock_keys, 'lock key')} that may have been released"
     return text

@@ -7,10 +7,6 @@ import attrs
 
 from pycluster.supervisor.changes.change_messages import describe_dry_plan
 from pycluster.supervisor.changes.checks.eviction_policies import widens_eviction
-from pycluster.supervisor.changes.checks.guarantees import (
-    describe_tls_disconnects,
-    describe_weaker_guarantees,
-)
 from pycluster.supervisor.changes.checks.ports import bind_errno
 from pycluster.supervisor.changes.commit import check_can_commit, commit
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -118,7 +114,7 @@ def _with_eviction_refusal(path: Path, plan: Plan, impact: Impact) -> Impact:
             state, policy = wait_for_state(endpoint), eviction_policy(after, port)
             if state.keys and any(widens_eviction(before, after, port, each) for each in state.policies):
                 losses.append(f"existing keys of {PortEntry(port, '').scope} become evictable under {policy}")
-    if {*losses} <= {*describe_weaker_guarantees(before, after), *describe_tls_disconnects(before, after)}:
+    if not losses:
         return impact
     refusal = "the backup's settings can evict existing keys: omit --settings, or confirm with --yes"
     return attrs.evolve(impact, losses=losses, refusal=impact.refusal or refusal)

@@ -7,17 +7,18 @@ import attrs
 from pycluster.client import Cluster
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.parsing.text import split_on_spaces
-from pycluster.runtime.user_lines import USER_SETTING_PREFIX, user_name
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections import control
-from pycluster.supervisor.wording import join_truncated, join_with_and
+from pycluster.supervisor.wording import join_truncated
 from pycluster.transfer.backup.functions_and_users import (
     acl_rule_error,
     set_users,
+    users_on_all_nodes,
     users_to_restore,
     without_unknown_rules,
 )
@@ -37,25 +38,27 @@ class UserRestorer:
     _fail: Callable[[str], None]
 
     def users_to_restore(self, client: Cluster[bytes], existing: Sequence[str], *, is_new: bool) -> list[str]:
-        """Return the ACL lines to apply, given the target's `existing` lines."""
-        lines = users_to_restore(
-            self._backup.manifest.users, existing, replace=self._plan.replace, is_new=is_new
-        )
+        """Return the ACL lines to apply, given the target's `existing` lines. Report the skipped users."""
+        backup = self._backup.manifest.users
+        differing = users_to_restore(backup, existing, replace=True, is_new=True)
+        if len(differing) < len(backup) and self._cluster_without_acl_file() is None:
+            existing = users_on_all_nodes(client, backup, existing)
         # A URL can name a port too. Only ports with their own shard report `node_id`.
-        if self._plan.is_port_restore or (
+        is_port = self._plan.is_port_restore or (
             self._plan.path is None and "node_id" in info(client, client.primaries[0], "default")
-        ):
-            created = users_to_restore(self._backup.manifest.users, existing, replace=False, is_new=False)
-            if skipped := [user_name(line) for line in lines if line not in created]:
-                self._report(f"skipped existing users, which all ports share: {join_with_and(skipped)}")
-            lines = created
+        )
+        lines = users_to_restore(
+            backup, existing, replace=self._plan.replace and not is_port, is_new=is_new and not is_port
+        )
+        skipped = [user_name(line) for line in sorted({*differing} - {*lines})]
+        self._report_skipped(skipped, is_port=is_port, is_new=is_new)
         if lines and (path := self._plan.path) is not None:
             with control.require_supervisor(path, "its users and settings cannot be changed"):
                 control.request(open_cluster(path)[0].control_socket, {"t": "Ping"})
         return [adapted for line in lines if (adapted := self._adapt_user(client, line))]
 
     def apply(self, client: Cluster[bytes], users: Sequence[str]) -> None:
-        """Apply the users. This runs last, because it may invalidate the current credentials."""
+        """Create or replace the users."""
         if users and (directory := self._cluster_without_acl_file()):
             given = {USER_SETTING_PREFIX + user_name(line): _stored_rules(line) for line in users}
             for line in change_cluster_settings(
@@ -67,6 +70,20 @@ class UserRestorer:
                 "the restored users will be lost when the servers restart: they have no ACL file "
                 "or configuration file"
             )
+
+    def _report_skipped(self, names: Sequence[str], *, is_port: bool, is_new: bool) -> None:
+        """Report the users that differ from the backup's and stay unchanged."""
+        if names and is_port:
+            self._report(f"skipped existing users, which all ports share: {join_truncated(names)}")
+            return
+        if DEFAULT_USER in names and not is_new:
+            self._report(
+                "skipped the default user, because the target has keys: it keeps its own password and rules, "
+                "which differ from the backup's"
+            )
+            names = [name for name in names if name != DEFAULT_USER]
+        if names:
+            self._report(f"the target keeps its own users, unless you use --replace: {join_truncated(names)}")
 
     def _cluster_without_acl_file(self) -> ClusterDirectory | None:
         """Return the target's directory, or None if users must be set on each node individually."""

@@ -39,6 +39,7 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     if plan.seen.joiner and cluster_map:
         return plan, _predict_join(plan.config, cluster_map)
     losses: list[str] = []
+    risks: list[str] = []
     decompression = []
     if plan.seen.is_running and cluster_map:
         try:
@@ -47,13 +48,13 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
         except UnresponsiveHostsError as refusal:
             plan = _with_local_settings(plan, refusal)
         plan, losses = _check_facts(directory, plan, cluster_map)
-        losses += describe_tls_disconnects(plan.before, plan.result)
+        risks += describe_tls_disconnects(plan.before, plan.result)
         if plan.seen.has_other_hosts:
             losses += predict_deletions(plan.before, plan.closed_shards, cluster_map)
-    losses += describe_weaker_guarantees(plan.before, plan.result)
+    risks += describe_weaker_guarantees(plan.before, plan.result)
     all_hosts = cluster_map if plan.change.given.keys() & EVICTION_SETTINGS else None
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
-    impact = attrs.evolve(impact, losses=[*impact.losses, *losses])
+    impact = attrs.evolve(impact, losses=[*impact.losses, *losses], risks=risks)
     return plan, impact.with_decompression(decompression or _predict_decompression(directory, plan))
 
 
