@@ -64,7 +64,7 @@ class Server:
         on_settings_change: Called after clients have changed settings.
         cluster: Coordinates the shutdown with the cluster. None for a standalone node.
         exit_if_save_fails: Whether a signal stops the node even if it cannot save its data. In a cluster, the
-            supervisor makes that decision by sending SIGKILL.
+            supervisor makes that decision by sending another signal.
         exit_on_second_sigint: Whether a second SIGINT stops the node immediately.
         host_loop: Drives the engine if trio runs as its guest. If None, a trio task drives the engine.
         pending_requests: Control requests received before this server started.

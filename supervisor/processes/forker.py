@@ -88,7 +88,8 @@ class Forker:
             while self._failure is None:
                 log.warning("the fork server exited; restarting it")
                 self._fork_server.close()
-                self._fork_server = ForkServerProcess(self._log_file)
+                # Opening the log waits for the disk.
+                self._fork_server = await trio.to_thread.run_sync(ForkServerProcess, self._log_file)
                 await self._read_reports()
             log.error("can no longer start processes: %s", self._failure)
         finally:

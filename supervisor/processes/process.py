@@ -13,7 +13,7 @@ from pycluster.runtime.lifecycle.processes import POLL_INTERVAL_S, ProcessIdenti
 # Grace period between SIGTERM and SIGKILL. A node waits up to `shutdown-timeout` (10 s) for its replicas, and
 # then needs some time to exit.
 STOP_TIMEOUT_MS = 15_000
-# The longer timeout for a node that saves its data on shutdown, or loads a large dataset at startup.
+# How long a restart waits for a node to save or load its data. The node is not killed afterwards.
 SAVING_TIMEOUT_MS = 600_000
 # After SIGKILL, only kernel cleanup remains.
 KILL_TIMEOUT_MS = 5_000

@@ -157,7 +157,7 @@ class ProxyManager(HelperManager):
             except (NoAnswerError, StartError, OSError):
                 connection.close()
                 await self._terminate(successor)
-                record.unlink(missing_ok=True)
+                await trio.Path(record).unlink(missing_ok=True)
                 raise
         log.info("proxy started, pid %d", successor.pid)
 

@@ -61,6 +61,7 @@ class ProcessTree:
         """Held while `config` changes."""
         self.bus = Child(name=BUS_NAME, plan=None)
         self.nodes = tuple(Child(name=plan.name, plan=plan) for plan in config.active_nodes)
+        self._is_killed = False
         self.forker = forker
         self.proxy = ProxyManager(directory, forker, sockets)
         self.follower = FollowerManager(directory, forker)
@@ -115,6 +116,12 @@ class ProcessTree:
     def is_loading(self) -> bool:
         """True if any node is known to be loading its data, which can take arbitrarily long."""
         return any(each.is_loading for each in self.nodes)
+
+    @property
+    def waits_for_disk(self) -> bool:
+        """True if a thread of the bus or of any node is waiting for the disk."""
+        processes = (each.identity for each in (self.bus, *self.nodes))
+        return any(each.has_thread_in_disk_wait() for each in processes if each)
 
     async def load_map(self) -> ClusterMap:
         """Read the committed cluster map from the bus's state file. Raises `SupervisorError`."""
@@ -175,7 +182,7 @@ class ProcessTree:
             except StartError:
                 node.restart_requested = False
                 raise
-            await self._stop_nodes([node])
+            await self._stop_nodes([node], is_forced=is_forced)
         await self._wait_replaced(node, before)
 
     async def restart_bus(self, prepare: Callable[[], None] | None = None) -> None:
@@ -251,6 +258,7 @@ class ProcessTree:
 
     def kill(self) -> None:
         """Kill all remaining processes while `stop` is waiting for them."""
+        self._is_killed = True
         children = (self.bus, *self.nodes)
         helpers = (helper.identity for helper in self._helpers)
         for identity in (*helpers, *(each.identity for each in children)):
@@ -262,10 +270,12 @@ class ProcessTree:
             for helper in self._helpers:
                 tasks.start_soon(helper.stop)
 
-    async def _stop_nodes(self, nodes: Sequence[Child]) -> list[str]:
+    async def _stop_nodes(self, nodes: Sequence[Child], *, is_forced: bool = False) -> list[str]:
         alive = {each.plan.node_id: each.identity for each in nodes if each.plan and each.identity}
         exits = [(each.plan, each, each.exited) for each in nodes if each.plan and each.identity]
-        problems = await trio.to_thread.run_sync(stop_nodes, self.config, alive)
+        stop = partial(stop_nodes, self.config, alive, is_forced=lambda: is_forced or self._is_killed)
+        # A restart that gives up leaves the node to finish its save.
+        problems = await trio.to_thread.run_sync(stop, abandon_on_cancel=True)
         with trio.move_on_after(EXIT_NOTICE_TIMEOUT_S):
             for plan, each, exited in exits:
                 await exited.wait()

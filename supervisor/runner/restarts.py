@@ -74,9 +74,14 @@ class NodeRestarter:
             if needs_quorum:
                 await self._check_quorum(node)
             # The node may have to save its data and then load it again.
-            timeout_s = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000
+            timeout_s, process = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000, child.identity
             with trio.move_on_after(timeout_s) as scope:
                 await self._tree.restart(child, is_forced=is_forced)
+            if scope.cancelled_caught and process is not None and process.is_alive():
+                raise StartError(
+                    f"{node.name} is still saving or waiting for its disk after {timeout_s} s, and restarts "
+                    "once it has finished. Check the disk, or lose the unsaved data with `restart --force`"
+                )
             if scope.cancelled_caught:
                 raise StartError(f"{node.name} is still not serving {timeout_s} s after its restart")
         _state, lagging = await self._wait_for_catch_up(node, unsynced_self, "to finish syncing")

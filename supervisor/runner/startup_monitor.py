@@ -1,5 +1,6 @@
 """Monitors cluster startup: waits until the cluster serves, or diagnoses why it does not."""
 
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
@@ -25,6 +26,8 @@ from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.runner.children import Child, ChildEvent, State
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.wording import join_truncated
+
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -229,6 +232,9 @@ class StartupMonitor:
         """Return how much longer to wait after the startup timeout has expired; 0 gives up."""
         if self._tree.is_loading:
             # Loading time depends on the size of the data, so it has no limit.
+            return PROGRESS_TIMEOUT_S
+        if self._tree.waits_for_disk:
+            log.warning("the start is waiting for the disk of %s", self._directory.path)
             return PROGRESS_TIMEOUT_S
         newest_ms = max((each.serving_since_ms or 0 for each in self._tree.nodes), default=0)
         return max(PROGRESS_TIMEOUT_S - (clock.monotonic_ms() - newest_ms) / 1_000, 0)

@@ -16,6 +16,8 @@ log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_MS = 500
 """Interval between health checks of a process, and the timeout of each check."""
+ELAPSED_MS_MAX = 2 * CHECK_INTERVAL_MS
+"""The most time that one check counts towards a hang."""
 STARTING_MS_MAX = 30_000
 """How long a process may take to send its first reply."""
 IDLE_PROBE_INTERVAL_MS = 10_000
@@ -44,14 +46,14 @@ async def watch_process(
     while True:
         next_check_s = next_tick_s(trio.current_time(), CHECK_INTERVAL_MS / 1_000)
         health = await checker.check(must_probe=must_probe())
-        is_resuming &= health.is_stopped
+        is_resuming = is_resuming and identity.is_suspended()
         problem = detector.check(
             is_responsive=health.is_responsive,
             is_stopped=health.is_stopped,
             now_ms=clock.monotonic_ms(),
             starved_ms=health.starved_ms,
         )
-        if problem and resumes and health.is_stopped and not is_resuming:
+        if problem and resumes and identity.is_suspended() and not is_resuming:
             log.warning("the %s is suspended; resuming pid %d", name, identity.pid)
             identity.send_signal(signal.SIGCONT)
             # A debugger can keep the process stopped.
@@ -65,7 +67,13 @@ async def watch_process(
 
 @attrs.frozen(kw_only=True)
 class ProcessHealth:
-    """The result of one health check. `starved_ms` is the CPU starvation since the previous check."""
+    """The result of one health check.
+
+    Attributes:
+        is_responsive: Whether the process has replied.
+        is_stopped: Whether the process has been suspended ever since the previous check.
+        starved_ms: How long the process has waited for a CPU or a disk since the previous check.
+    """
 
     is_responsive: bool
     is_stopped: bool = False
@@ -97,17 +105,20 @@ class HealthChecker:
         is_responsive = await self._probe()
         now_ms = clock.monotonic_ms()
         self._next_probe_ms = now_ms + IDLE_PROBE_INTERVAL_MS if is_responsive else 0
+        starved_ms = sum(each.measure(now_ms=now_ms) for each in self._meters)
+        if not is_responsive and self._identity.has_thread_in_disk_wait():
+            starved_ms = ELAPSED_MS_MAX
         return ProcessHealth(
             is_responsive=is_responsive,
-            is_stopped=self._identity.is_suspended(),
-            starved_ms=sum(each.measure(now_ms=now_ms) for each in self._meters),
+            is_stopped=self._identity.is_suspended() and not self._meters[0].has_run,
+            starved_ms=starved_ms,
         )
 
 
 class HangDetector:
     """Tracks how long one process has been suspended or unresponsive. No I/O.
 
-    Time during which the process is starved of CPU does not count towards `unresponsive_ms_max`.
+    Time during which the process waits for a CPU or a disk does not count towards `unresponsive_ms_max`.
     """
 
     def __init__(self, *, suspended_ms_max: int, unresponsive_ms_max: int, now_ms: int) -> None:
@@ -123,7 +134,7 @@ class HangDetector:
         `starved_ms` is how long the monitored process or the supervisor has lacked CPU since the last check.
         """
         # A late check means that the supervisor was suspended, so the gap does not count as a hang.
-        elapsed_ms = min(now_ms - self._last_check_ms, 2 * CHECK_INTERVAL_MS)
+        elapsed_ms = min(now_ms - self._last_check_ms, ELAPSED_MS_MAX)
         self._last_check_ms = now_ms
         if is_responsive:
             self._remaining_ms = self._unresponsive_ms_max
@@ -136,12 +147,14 @@ class HangDetector:
 
 
 class StarvationMeter:
-    """Measures how long a process could not run because of CPU contention or slow disk I/O."""
+    """Measures how long a process could not run because of CPU contention, throttling or slow disk I/O."""
 
     def __init__(self, identity: ProcessIdentity, *, now_ms: int) -> None:
         self._identity = identity
         self._last_check_ms = now_ms
         self._times_ms = identity.sched_times_ms()
+        self.has_run = False
+        """Whether the process has used CPU time between the last two measurements."""
 
     def measure(self, *, now_ms: int) -> int:
         """Return the milliseconds of starvation since the last call."""
@@ -149,6 +162,9 @@ class StarvationMeter:
         before, self._times_ms = self._times_ms, self._identity.sched_times_ms()
         # The kernel adds run-queue wait time only once the process is scheduled.
         got_no_cpu = self._times_ms == before != (0, 0) and self._identity.is_runnable()
-        if got_no_cpu or self._identity.is_in_disk_wait():
+        self.has_run = self._times_ms[0] != before[0]
+        # Tools such as cpulimit throttle a process with SIGSTOP and SIGCONT.
+        is_throttled = self.has_run and self._identity.is_suspended()
+        if got_no_cpu or is_throttled or self._identity.is_in_disk_wait():
             return elapsed_ms
         return self._times_ms[1] - before[1]

@@ -3,6 +3,7 @@
 import signal
 import sys
 import time
+from collections import Counter
 
 import attrs
 
@@ -18,6 +19,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock, is_locked, read_record
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
 from pycluster.supervisor.monitoring.connections import control
+from pycluster.supervisor.monitoring.connections.hang_detection import StarvationMeter
 from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
     PROGRESS_INTERVAL_MS,
@@ -34,6 +36,10 @@ from pycluster.supervisor.wording import join_truncated
 
 # Polling interval while waiting for a lock to be released.
 LOCK_POLL_INTERVAL_S = 0.01
+# A node's wait for its disk is reported once it has been seen this many times in a row.
+DISK_WAIT_CHECKS_MIN = 3
+# How long an unresponsive supervisor is observed before it is killed.
+STARVATION_SAMPLE_MS = 500
 
 
 def stop_deleted_cluster(directory: ClusterDirectory) -> None:
@@ -57,7 +63,8 @@ def stop_deleted_cluster(directory: ClusterDirectory) -> None:
 def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str] | None:
     """Stop all processes of a cluster.
 
-    A hung supervisor is killed, and its processes are stopped directly.
+    A hung supervisor is killed, and its processes are stopped directly. The wait for a process that is
+    saving, or waiting for a disk or a CPU, has no limit.
 
     Returns:
         One message per node that did not shut down cleanly, or None if nothing was running.
@@ -76,7 +83,7 @@ def stop_cluster(directory: ClusterDirectory, config: ClusterConfig) -> list[str
     try:
         is_running = supervisor is not None or is_locked(directory.supervisor_lock_path)
         if is_running or control.is_listening(directory.control_socket):
-            problems = _stop_supervisor(directory, supervisor, progress)
+            problems = _stop_slow_supervisor(directory, supervisor, progress)
     except NoAnswerError as exc:
         if supervisor is None:
             raise
@@ -107,20 +114,66 @@ class ShutdownProgress:
     _directory: ClusterDirectory
     _config: ClusterConfig
     _last_line: str = attrs.field(default="", init=False)
+    _disk_wait_checks: Counter[str] = attrs.field(factory=Counter, init=False)
+    _has_seen_disk_wait: bool = attrs.field(default=False, init=False)
 
     def show(self) -> None:
-        """Print the nodes that are still running."""
+        """Print the nodes that are still running, and why if their disk is slow."""
         alive = adoption.running_nodes(self._directory, self._config)
         names = [plan.name for plan in self._config.nodes if plan.node_id in alive]
+        self._disk_wait_checks = Counter(
+            {
+                node_id: self._disk_wait_checks[node_id] + 1
+                for node_id, node in alive.items()
+                if node.identity.has_thread_in_disk_wait()
+            }
+        )
+        self._has_seen_disk_wait |= DISK_WAIT_CHECKS_MIN in self._disk_wait_checks.values()
         if names:
             reason = "to save and exit" if self._config.saves_on_shutdown else "to exit"
-            self.report(f"waiting for {join_truncated(names)} {reason}")
+            cause = f": {self.slow_disk_advice}" if self._has_seen_disk_wait else ""
+            self.report(f"waiting for {join_truncated(names)} {reason}{cause}")
+
+    @property
+    def slow_disk_advice(self) -> str:
+        """The cause and the next step of a shutdown that waits for the disk."""
+        return (
+            f"the disk of {self._directory.path} is slow or has stalled. Restore it, and the shutdown "
+            "completes; interrupting `down` kills no node"
+        )
 
     def report(self, text: str) -> None:
         """Print a line unless it repeats the previous one."""
         if text != self._last_line:
             self._last_line = text
             print(text, file=sys.stderr)
+
+
+def _stop_slow_supervisor(
+    directory: ClusterDirectory, supervisor: ProcessIdentity | None, progress: ShutdownProgress
+) -> list[str]:
+    """Repeat `_stop_supervisor` for as long as the supervisor is silent for lack of a disk or a CPU."""
+    while True:
+        try:
+            return _stop_supervisor(directory, supervisor, progress)
+        except NoAnswerError:
+            if supervisor is None:
+                raise
+            if supervisor.has_thread_in_disk_wait():
+                progress.report(f"waiting for the supervisor: {progress.slow_disk_advice}")
+            elif _is_starved(supervisor):
+                progress.report("waiting for the supervisor, which gets too little CPU time")
+            else:
+                raise
+        # A request fails at once while the supervisor's listen backlog is full.
+        time.sleep(PROGRESS_INTERVAL_MS / 1_000)
+
+
+def _is_starved(process: ProcessIdentity) -> bool:
+    """Return whether a process spends nearly all of a short period waiting for a CPU."""
+    meter = StarvationMeter(process, now_ms=clock.monotonic_ms())
+    time.sleep(STARVATION_SAMPLE_MS / 1_000)
+    return meter.measure(now_ms=clock.monotonic_ms()) >= 0.9 * STARVATION_SAMPLE_MS
 
 
 def _stop_supervisor(

@@ -19,17 +19,18 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.port_owner import is_listening
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.collector import probe_nodes
+from pycluster.supervisor.monitoring.connections.hang_detection import StarvationMeter
 from pycluster.supervisor.monitoring.connections.probe import Target, execute
 from pycluster.supervisor.processes.log_tail import last_os_error
 from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
     PROGRESS_INTERVAL_MS,
     SAVING_TIMEOUT_MS,
-    STOP_TIMEOUT_MS,
     kill_all,
     terminate_all,
     wait_for_exit,
 )
+from pycluster.supervisor.processes.shutdown.stop_deadline import StopDeadline
 
 SIGTERM_SETTING = "shutdown-on-sigterm"
 # With less free space, an RDB or AOF write may fail.
@@ -41,16 +42,18 @@ def stop_nodes(
     nodes: Mapping[str, ProcessIdentity],
     *,
     on_progress: Callable[[], None] = lambda: None,
+    is_forced: Callable[[], bool] = lambda: False,
 ) -> list[str]:
-    """Send SIGTERM to nodes, then SIGKILL to each node unless it is exiting, saving or waiting for replicas.
-    Blocks.
+    """Send SIGTERM to nodes, wait for them to exit, and kill those that hang. Blocks.
 
-    A node that fails to save would keep serving, so it is made to retry once and then exit regardless.
+    The wait for a node that is saving or waiting for its disk has no limit. A node that fails to save would
+    keep serving, so it is made to retry once and then exit regardless.
 
     Args:
         config: The cluster config.
         nodes: The processes by node id.
         on_progress: Called every second while waiting.
+        is_forced: Returns whether the user has given up the unsaved data, so that no disk is waited for.
 
     Returns:
         A message for each node that was killed.
@@ -58,24 +61,28 @@ def stop_nodes(
     waiting = {plan: nodes[plan.node_id] for plan in config.nodes if plan.node_id in nodes}
     terminate_all(waiting.values())
     started_ms = clock.monotonic_ms()
-    busy_ms = dict.fromkeys(waiting, started_ms)
-    killed, forced = [], set()
+    deadlines = {plan: StopDeadline(started_ms) for plan in waiting}
+    meters = {plan: StarvationMeter(identity, now_ms=started_ms) for plan, identity in waiting.items()}
+    killed, retried = [], set()
     while waiting:
         remaining = wait_for_exit(waiting.values(), timeout_ms=PROGRESS_INTERVAL_MS)
         waiting = {plan: identity for plan, identity in waiting.items() if identity in remaining}
         if waiting:
             on_progress()
-        for plan, node_reply in zip(list(waiting), probe_nodes(config, waiting), strict=True):
-            now_ms = clock.monotonic_ms()
-            saves = (
-                node_reply is not None and node_reply.is_saving and now_ms - started_ms < SAVING_TIMEOUT_MS
-            )
-            if saves or (node_reply is not None and node_reply.awaits_replicas):
-                busy_ms[plan] = now_ms
-            elif node_reply is not None and node_reply.problems.disk and plan not in forced:
-                forced.add(plan)
-                _force_shutdown(Target.for_local_node(config, plan), waiting[plan])
-            elif now_ms - busy_ms[plan] >= STOP_TIMEOUT_MS:
+        for plan, reply in zip(list(waiting), probe_nodes(config, waiting), strict=True):
+            identity, now_ms = waiting[plan], clock.monotonic_ms()
+            is_saving = reply is not None and reply.is_saving
+            awaits_replicas = reply is not None and reply.awaits_replicas
+            if reply and reply.problems.disk and not (is_saving or awaits_replicas or plan in retried):
+                retried.add(plan)
+                _force_shutdown(Target.for_local_node(config, plan), identity)
+            needs_disk = not is_forced() and (is_saving or identity.has_thread_in_disk_wait())
+            if deadlines[plan].is_expired(
+                is_busy=needs_disk or awaits_replicas,
+                is_responsive=reply is not None,
+                starved_ms=0 if is_forced() else meters[plan].measure(now_ms=now_ms),
+                now_ms=now_ms,
+            ):
                 killed.append(f"{plan.name} did not exit in time and was killed")
                 kill_all([waiting.pop(plan)])
     return killed

@@ -15,6 +15,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
+from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
@@ -93,6 +94,15 @@ class _FakeProcess:
     def is_in_disk_wait(self) -> bool:
         return self.state == "D"
 
+    def has_thread_in_disk_wait(self) -> bool:
+        return self.state in ("D", "thread in D")
+
+    def is_suspended(self) -> bool:
+        return self.state == "T"
+
+    def is_idle(self) -> bool:
+        return False
+
 
 def test_starvation_counts_only_time_waiting_for_cpu_or_disk() -> None:
     process = _FakeProcess()
@@ -108,6 +118,30 @@ def test_starvation_counts_only_time_waiting_for_cpu_or_disk() -> None:
     assert starvation.measure(now_ms=2_000) == 0, "a running process is not starved"
     process.state = "D"
     assert starvation.measure(now_ms=2_500) == 500
+
+
+@pytest.mark.parametrize(
+    ("state", "cpu_ms_per_check", "problem"),
+    [("T", 5, ""), ("thread in D", 0, ""), ("T", 0, "is suspended")],
+    ids=["throttled", "waiting for the disk", "suspended"],
+)
+async def test_silent_process_is_hung_only_if_it_is_neither_throttled_nor_waiting_for_the_disk(
+    state: str, cpu_ms_per_check: int, problem: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process, now_ms = _FakeProcess(state=state), 0
+    monkeypatch.setattr(clock, "monotonic_ms", lambda: now_ms)
+    monkeypatch.setattr(ProcessIdentity, "current", _FakeProcess)
+
+    async def probe() -> bool:
+        nonlocal now_ms
+        now_ms += CHECK_INTERVAL_MS
+        process.sched_times = (process.sched_times[0] + cpu_ms_per_check, 10)
+        return False
+
+    checker, detector, found = HealthChecker(cast(ProcessIdentity, process), probe), _bus_detector(), ""
+    while not found and now_ms < 2 * STARTING_MS_MAX:
+        found = detector.check(**attrs.asdict(await checker.check()), now_ms=now_ms)
+    assert found == problem
 
 
 @pytest.fixture

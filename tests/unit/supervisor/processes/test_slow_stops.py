@@ -1,0 +1,113 @@
+"""A stop kills a hung process, but not one that is saving, or waiting for a disk or a CPU."""
+
+import signal
+import time
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import cast
+
+import attrs
+import pytest
+
+from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.supervisor.changes.options.up_options import UpOptions
+from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.errors import NoAnswerError
+from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.processes.shutdown import host, nodes
+
+CONFIG = UpOptions(nodes=1, replicas=0).new_config()
+HOUR_S = 3_600
+SAVING = {"rdb_bgsave_in_progress": "1"}
+
+
+@attrs.define
+class _Process:
+    """A process in virtual time, which exits at `exit_s`. Without `info`, it does not reply."""
+
+    info: Mapping[str, str] | None = None
+    state: str = "S"
+    exit_s: int = HOUR_S
+    now_s: int = 0
+    killed_s: int | None = None
+    pid: int = 0
+
+    def send_signal(self, signum: signal.Signals) -> bool:
+        if signum == signal.SIGKILL:
+            self.killed_s = self.now_s
+        return True
+
+    def sched_times_ms(self) -> tuple[int, int]:
+        return 1, 1
+
+    def is_runnable(self) -> bool:
+        return self.state == "R"
+
+    def is_in_disk_wait(self) -> bool:
+        return self.state == "D"
+
+    def has_thread_in_disk_wait(self) -> bool:
+        return self.state in ("D", "thread in D")
+
+
+def _stop(process: _Process, monkeypatch: pytest.MonkeyPatch, *, is_forced: bool = False) -> list[str]:
+    def wait_for_exit(identities: Iterable[ProcessIdentity], *, timeout_ms: int) -> list[ProcessIdentity]:
+        process.now_s += timeout_ms // 1_000
+        return [] if process.now_s >= process.exit_s else list(identities)
+
+    reply = None if process.info is None else NodeInfo(info=process.info)
+    monkeypatch.setattr(clock, "monotonic_ms", lambda: 1_000 * process.now_s)
+    monkeypatch.setattr(nodes, "wait_for_exit", wait_for_exit)
+    monkeypatch.setattr(nodes, "kill_all", lambda _identities: process.send_signal(signal.SIGKILL))
+    monkeypatch.setattr(nodes, "probe_nodes", lambda _config, plans: [reply for _ in plans])
+    running = {CONFIG.nodes[0].node_id: cast(ProcessIdentity, process)}
+    return nodes.stop_nodes(CONFIG, running, is_forced=lambda: is_forced)
+
+
+@pytest.mark.parametrize(
+    ("info", "state"),
+    [(SAVING, "S"), (None, "D"), (None, "thread in D"), ({}, "thread in D"), (None, "R")],
+    ids=["saving", "page fault", "closing its AOF", "draining its AOF", "starved of CPU"],
+)
+def test_slow_node_is_not_killed(
+    info: Mapping[str, str] | None, state: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process = _Process(info, state)
+    assert _stop(process, monkeypatch) == []
+    assert (process.killed_s, process.now_s) == (None, HOUR_S)
+
+
+@pytest.mark.parametrize(("info", "killed_s"), [(None, 15), ({}, 45)], ids=["silent", "responsive"])
+def test_node_that_makes_no_progress_is_killed(
+    info: Mapping[str, str] | None, killed_s: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process = _Process(info)
+    assert _stop(process, monkeypatch) == [f"{CONFIG.nodes[0].name} did not exit in time and was killed"]
+    assert process.killed_s == killed_s
+
+
+def test_forced_stop_does_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    process = _Process(state="D")
+    assert _stop(process, monkeypatch, is_forced=True)
+    assert process.killed_s == 15
+
+
+def test_down_waits_for_a_supervisor_whose_disk_has_stalled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    supervisor, attempts = _Process(state="D"), [NoAnswerError("silent"), NoAnswerError("silent")]
+
+    def stop_supervisor(*_args: object) -> list[str]:
+        if attempts:
+            raise attempts.pop()
+        return []
+
+    (tmp_path / "supervisor.lock").touch()
+    monkeypatch.setattr(adoption, "running_supervisor", lambda _directory: supervisor)
+    monkeypatch.setattr(host, "_stop_supervisor", stop_supervisor)
+    monkeypatch.setattr(time, "sleep", lambda _seconds: None)
+    assert host.stop_cluster(ClusterDirectory(tmp_path), CONFIG) == []
+    assert (supervisor.killed_s, attempts) == (None, [])
+    assert f"the disk of {tmp_path} is slow or has stalled" in capsys.readouterr().err
