@@ -4,6 +4,7 @@ import attrs
 
 from pycluster.cluster.map.cluster_map import Incarnation, RunId
 from pycluster.cluster.messages.backfills import Backfill
+from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.replication_position import ReplicationPosition
 from pycluster.cluster.slots import SlotRange
@@ -114,6 +115,7 @@ class ReplicationState:
         obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
             persistence. 0 if none did, and once it has rejoined its shard.
         evicts_any_key: It has an `allkeys-*` policy.
+        delays: What slows it down. Its bus adds the delays that only the bus can measure.
     """
 
     upstream_run_id: RunId | None = None
@@ -144,6 +146,7 @@ class ReplicationState:
     evicts_any_key: bool = attrs.field(default=False, metadata={LATER: True})
     paused_keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
     needs_full_sync: bool = attrs.field(default=False, metadata={LATER: True})
+    delays: Delays = attrs.field(default=NO_DELAYS, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:

@@ -11,6 +11,7 @@ import attrs
 from attrs.validators import instance_of, optional
 
 from pycluster.cluster.messages.backfills import NodeBackfill
+from pycluster.cluster.messages.delays import DelayedNode
 from pycluster.cluster.messages.readiness import UnreadyReplica
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import (
@@ -308,6 +309,8 @@ class BusStatus:
         is_coordinator: None in release 0.6.0.
         unlinked: This host's nodes that are not connected to the bus.
         pubsub_gaps: How often this bus has restored a lost pub/sub link to another host.
+        delayed: The running nodes of all hosts that have a slow disk or a throttled CPU.
+        state_write_ms: `Delays.state_write_ms` of this host, which may have no nodes.
     """
 
     wire_name = "BusStatus"
@@ -324,6 +327,8 @@ class BusStatus:
     is_coordinator: bool | None = attrs.field(default=None, metadata={LATER: True})
     unlinked: tuple[NodeId, ...] = attrs.field(default=(), metadata={LATER: True})
     pubsub_gaps: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    delayed: tuple[DelayedNode, ...] = attrs.field(default=(), metadata={LATER: True})
+    state_write_ms: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
 
     @property
     def failed_nodes(self) -> frozenset[NodeId]:

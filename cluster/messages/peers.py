@@ -9,6 +9,7 @@ import attrs
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, RunId, is_zone
 from pycluster.cluster.map.delta import MapDelta
 from pycluster.cluster.messages.backfills import Backfill
+from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
 from pycluster.cluster.messages.local import (
     PROTOCOL_VERSION,
@@ -387,6 +388,7 @@ class NodeGossip:
         backfill: The node's incomplete search indexes.
         write_error: The reason why the node would refuse writes as a primary.
         settings_version: The version of the cluster-wide settings that the node has applied.
+        delays: What slows the node down.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -404,6 +406,7 @@ class NodeGossip:
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
     write_error: str = attrs.field(default="", metadata={LATER: True})
     settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
+    delays: Delays = attrs.field(default=NO_DELAYS, metadata={LATER: True})
 
 
 @message_class
