@@ -19,6 +19,8 @@ KEEP_COUNT_DEFAULT = 7
 INTERVAL_S_MIN = 60
 STORED_FAILURES_MAX = 100
 """Number of failures that are stored; older ones are dropped."""
+CLOCK_SKEW_MS_MAX = 15 * 60_000
+"""How far the clock of another host that shares the folder may be ahead of this host's clock."""
 PARTIAL_SUFFIX = ".partial"
 """Suffix of a backup folder that is being written or deleted."""
 
@@ -140,7 +142,7 @@ def list_backups(folder: Path, series: str) -> dict[Path, int]:
             continue
         unix_ms = round(time.timestamp() * 1_000)
         # Treat a future timestamp as oldest, so that it neither delays the next backup nor escapes pruning.
-        found[path] = unix_ms if unix_ms <= clock.unix_ms() else 0
+        found[path] = unix_ms if unix_ms <= clock.unix_ms() + CLOCK_SKEW_MS_MAX else 0
     return dict(sorted(found.items(), key=lambda each: each[1]))
 
 

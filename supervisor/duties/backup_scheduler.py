@@ -3,19 +3,18 @@
 import logging
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import backoff_delay
 from pycluster.runtime.parsing.text import split_lines
-from pycluster.supervisor.duties.backup_folders import (
-    ForeignDirectoryError,
-    LockedDirectory,
-    is_owned_directory,
-)
+from pycluster.supervisor.duties.backup_folders import LockedDirectory, is_owned_directory, lock_series
 from pycluster.supervisor.duties.backup_schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
 from pycluster.supervisor.duties.backup_series import backup_series
 from pycluster.supervisor.errors import InputError
@@ -29,6 +28,10 @@ RETRY_MAX_S = 600
 """Longest delay before a failed backup is retried, unless the backup interval is shorter."""
 CHECK_INTERVAL_S_MAX = 60
 """Longest single sleep, because the wall clock can be changed and the machine can be suspended."""
+UNLOCK_TIMEOUT_S = 2
+"""How long to wait for the release of the folder's lock, which then continues in the background."""
+
+T = TypeVar("T")
 
 BackupFunction = Callable[[Path], Awaitable[str]]
 """Writes a backup to a folder. Returns an error message, or an empty string on success."""
@@ -38,7 +41,7 @@ class BackupScheduler:
     """Runs the scheduled backups of one cluster.
 
     The next due time is derived from the existing backups, so a backup that was missed while no supervisor
-    was running is taken at the next start.
+    was running is taken at the next start. Hosts that share a folder take turns through a lock file in it.
 
     Args:
         directory: The cluster directory.
@@ -78,30 +81,42 @@ class BackupScheduler:
         schedule = Schedule.load(self._directory)
         if not schedule.folder:
             return CHECK_INTERVAL_S_MAX
-        folder, series = Path(schedule.folder), backup_series(self._directory, self._cluster_id())
+        series = backup_series(self._directory, self._cluster_id())
         retry_now, self._retry_now = self._retry_now, False
-        newest_ms = max(_own_backups(folder, series).values(), default=0)
-        due_ms = newest_ms + schedule.every_s * 1_000
-        failures = schedule.failures_since(newest_ms)
-        if failures and not retry_now:
-            limit_s = min(schedule.every_s, RETRY_MAX_S)
-            retry_s = backoff_delay(RETRY_INITIAL_S, limit_s, len(failures) - 1, RETRY_FACTOR)
-            due_ms = max(due_ms, failures[-1].unix_ms + retry_s * 1_000)
-        if (delay_s := (due_ms - clock.unix_ms()) / 1_000) > 0:
-            return delay_s
-        if not await trio.to_thread.run_sync(_remove_partial_backups, folder, series):
-            # A backup is in progress: it was started by a supervisor that has since died, or by another host.
+        seconds_until_due = partial(_seconds_until_due, schedule, series, retry_now=retry_now)
+        try:
+            if (delay_s := await _in_thread(seconds_until_due)) > 0:
+                return delay_s
+            async with _hold_in_thread(lock_series(Path(schedule.folder), series)):
+                # The previous lock holder may have just taken this backup.
+                if await _in_thread(seconds_until_due) > 0:
+                    return 0
+                problem = await self._back_up_and_rotate(Path(schedule.folder), series)
+        except BlockingIOError:
+            # A backup is in progress: it was started by another host, or by a supervisor that has since died.
+            return min(schedule.every_s / 2, CHECK_INTERVAL_S_MAX)
+        except OSError as exc:
+            self._record_failure(f"cannot use the backup folder {schedule.folder}: {exc.strerror or exc}")
             return CHECK_INTERVAL_S_MAX
+        if problem:
+            self._record_failure(problem)
+        return 0
+
+    def _record_failure(self, problem: str) -> None:
+        log.error("backup failed: %s", problem)
+        Schedule.load(self._directory).with_failure(problem).store(self._directory)
+
+    async def _back_up_and_rotate(self, folder: Path, series: str) -> str:
+        """Take a backup, and delete the oldest ones. Return an error message, or an empty string."""
+        await _in_thread(partial(_remove_partial_backups, folder, series))
         destination = folder / backup_name(series, clock.unix_ms())
         if problem := await self._take_backup(destination):
-            log.error("backup failed: %s", problem)
-            Schedule.load(self._directory).with_failure(problem).store(self._directory)
-        else:
-            log.info("backup %s is complete", destination)
-            # Reload the retention count: a host that has just rejoined may have received a higher one.
-            keep = Schedule.load(self._directory).keep
-            await trio.to_thread.run_sync(_remove_old_backups, folder, series, keep)
-        return 0
+            return problem
+        log.info("backup %s is complete", destination)
+        # Reload the retention count: a host that has just rejoined may have received a higher one.
+        keep = Schedule.load(self._directory).keep
+        await _in_thread(partial(_remove_old_backups, folder, series, keep))
+        return ""
 
     async def _run_backup_command(self, destination: Path) -> str:
         """Run `pycluster backup` in a subprocess, which exits cleanly when it is signalled."""
@@ -123,33 +138,57 @@ class BackupScheduler:
         )
 
 
-def _remove_partial_backups(folder: Path, series: str) -> bool:
-    """Remove partially written or partially deleted backups. Return False if a process has locked such a
-    backup.
-    """
+async def _in_thread(function: Callable[[], T]) -> T:
+    """Access the backup folder in a thread, because an NFS server may not respond for any length of time."""
+    return await trio.to_thread.run_sync(function, abandon_on_cancel=True)
+
+
+@asynccontextmanager
+async def _hold_in_thread(lock: AbstractContextManager[None]) -> AsyncIterator[None]:
+    stack = ExitStack()
+    await _in_thread(lambda: stack.enter_context(lock))
+    try:
+        yield
+    finally:
+        with trio.move_on_after(UNLOCK_TIMEOUT_S, shield=True):
+            await _in_thread(stack.close)
+
+
+def _seconds_until_due(schedule: Schedule, series: str, *, retry_now: bool) -> float:
+    newest_ms = max(_own_backups(Path(schedule.folder), series).values(), default=0)
+    due_ms = newest_ms + schedule.every_s * 1_000
+    failures = schedule.failures_since(newest_ms)
+    if failures and not retry_now:
+        limit_s = min(schedule.every_s, RETRY_MAX_S)
+        retry_s = backoff_delay(RETRY_INITIAL_S, limit_s, len(failures) - 1, RETRY_FACTOR)
+        due_ms = max(due_ms, failures[-1].unix_ms + retry_s * 1_000)
+    return (due_ms - clock.unix_ms()) / 1_000
+
+
+def _remove_partial_backups(folder: Path, series: str) -> None:
+    """Remove partially written or partially deleted backups. Raises `BlockingIOError` if one is locked."""
     for path in folder.glob(f"{series}-*{PARTIAL_SUFFIX}"):
-        try:
-            _remove(path)
-        except BlockingIOError:
-            return False
-    return True
+        _remove(path)
 
 
 def _remove_old_backups(folder: Path, series: str, keep: int) -> None:
-    """Remove all but the newest `keep` backups. Raises `OSError`."""
+    """Remove all but the newest `keep` backups."""
     for path in list(_own_backups(folder, series))[:-keep]:
         # Rename first, so that a folder with a backup's name is always complete.
         _remove(path, rename_to=path.with_name(path.name + PARTIAL_SUFFIX))
 
 
 def _remove(path: Path, *, rename_to: Path | None = None) -> None:
-    """Remove a backup folder, skipping it if it does not belong to this user. Raises `OSError`."""
+    """Remove a backup folder, or log why it remains. Raises `BlockingIOError` if it is locked."""
     try:
         with LockedDirectory(path) as backup:
             if rename_to is not None:
                 backup.rename(rename_to)
             backup.remove()
-    except ForeignDirectoryError as exc:
+    except BlockingIOError:
+        raise
+    except OSError as exc:
+        # It may belong to another user, or a restore may have its files open on NFS. New backups continue.
         log.warning("skipped while pruning backups: %s", exc)
 
 

@@ -1,7 +1,10 @@
 """Scheduled backups: timing, retention and failure reporting."""
 
+import errno
+import fcntl
 import os
 import shutil
+import stat
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -17,13 +20,15 @@ from pycluster.supervisor.duties.backup_schedule import Schedule, backup_name, l
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.backup_series import backup_series, other_series_warnings, record_directory
 from pycluster.supervisor.errors import InputError
+from pycluster.transfer.backup.manifest import BackupError
+from pycluster.transfer.backup.writer import DirectoryWriter
 
 CLUSTER = "0123456789" * 4
 SERIES = CLUSTER[:8]
 NOW_MS = 1_800_000_000_000
 
 
-async def run_inline(function: Callable[..., Any], *arguments: Any) -> Any:
+async def run_inline(function: Callable[..., Any], *arguments: Any, **_options: Any) -> Any:
     return function(*arguments)
 
 
@@ -233,3 +238,82 @@ async def test_failure_while_the_clock_was_ahead_does_not_suspend_the_schedule(
     await harness.run(60)
     assert harness.attempts_s == [0]
     assert last_backup_error(harness.directory, CLUSTER) == ""
+
+
+@pytest.fixture
+def nfs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Imitate NFS between hosts: only a regular file is locked, and an open file keeps its directory."""
+    flock, rmdir = fcntl.flock, Path.rmdir
+
+    def lock_regular_files(descriptor: int, operation: int) -> None:
+        if stat.S_ISREG(os.fstat(descriptor).st_mode):
+            flock(descriptor, operation)
+
+    def remove_unless_in_use(path: Path) -> None:
+        if any(each.resolve().parent == path for each in Path("/proc/self/fd").iterdir()):
+            raise OSError(errno.ENOTEMPTY, "Directory not empty")
+        rmdir(path)
+
+    monkeypatch.setattr(fcntl, "flock", lock_regular_files)
+    monkeypatch.setattr(Path, "rmdir", remove_unless_in_use)
+
+
+@pytest.mark.usefixtures("nfs")
+async def test_hosts_that_share_an_nfs_folder_take_each_backup_once(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    directories = [harness.directory.with_name(name) for name in "abc"]
+
+    async def take_backup(path: Path) -> str:
+        await trio.sleep(2)  # the process starts
+        with DirectoryWriter(path):
+            await trio.sleep(100)
+            path.with_name(path.name + ".partial").rename(path)
+        harness.attempts_s.append(round(trio.current_time()))
+        return ""
+
+    with trio.move_on_after(2.5 * 3_600):
+        async with trio.open_nursery() as tasks:
+            for directory in directories:
+                directory.mkdir()
+                record_directory(directory, is_original=True)
+                Schedule.load(harness.directory).store(directory)
+                tasks.start_soon(BackupScheduler(directory, lambda: CLUSTER, take_backup).run)
+    assert harness.attempts_s == [102, 3_702, 7_302]
+    assert harness.names == [backup_name(SERIES, NOW_MS + hours * 3_600_000) for hours in (1, 2)]
+    assert [list((harness.folder / name).iterdir()) for name in harness.names] == [[], []]
+    assert [Schedule.load(each).failures for each in directories] == [(), (), ()]
+
+
+@pytest.mark.usefixtures("nfs")
+async def test_backup_that_another_host_is_writing_to_nfs_is_not_deleted(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    path = harness.folder / backup_name(SERIES, NOW_MS - 5_000)
+    with DirectoryWriter(path):
+        with pytest.raises(BackupError, match="another backup is being written"):
+            DirectoryWriter(path)
+        await harness.run(300)
+        assert (harness.names, harness.attempts_s) == ([f"{path.name}.partial"], [])
+    assert (harness.names, last_backup_error(harness.directory, CLUSTER)) == ([], "")
+
+
+async def test_newest_backup_of_a_host_whose_clock_is_ahead_is_kept(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    newest = backup_name(SERIES, NOW_MS + 30_000)
+    for name in (backup_name(SERIES, NOW_MS - 3_600_000), newest):
+        (harness.folder / name).mkdir(parents=True)
+    await harness.run(3_700)
+    assert harness.names == [newest, backup_name(SERIES, NOW_MS + 3_630_000)]
+
+
+async def test_folder_without_locks_is_reported_as_a_failed_backup(
+    harness: BackupHarness, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_arguments: int) -> None:
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(fcntl, "flock", refuse)
+    await harness.run(5)
+    assert "does not support locks; enable locking" in last_backup_error(harness.directory, CLUSTER)
