@@ -72,6 +72,7 @@ def witness(
     """
     from pycluster.bus.process import run
     from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
+    from pycluster.supervisor.changes.checks.file_system import check_file_system
     from pycluster.supervisor.directory.formats import pid_record
 
     ignore_hangup()
@@ -83,6 +84,7 @@ def witness(
     secret = read_secret(secret_file) if stored_config is None else ""
     settings = with_absolute_paths(settings_from_options(named_settings))
     print_notes(switch_to_owner(directory, StartNeeds(settings=settings, ports=(bus_port,))))
+    check_file_system(directory.path)
     up_options = HostOptions(join=join, secret=secret, bus_port=bus_port, announce_host=announce_host)
     joiner = None
     if stored_config is None:

@@ -14,6 +14,7 @@ import attrs
 
 from pycluster.supervisor.changes.change_messages import already_running_message
 from pycluster.supervisor.changes.check import check_config, check_host, check_membership, check_options
+from pycluster.supervisor.changes.checks.file_system import check_file_system
 from pycluster.supervisor.changes.launch import DirectoryClaim, launch
 from pycluster.supervisor.changes.observe import observe
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -83,6 +84,8 @@ def apply_options(
     if is_replacement:
         # The holder of the change lock may be waiting for this supervisor, so locking could deadlock.
         return attempt()
+    if not control.is_listening(directory.control_socket):
+        check_file_system(directory.path)
     wait_for_new_supervisor(directory)
     note = "another `up` is changing this cluster; waiting for it to finish"
     with change_lock(directory, lambda: print_notes([note])) if directory.load_config() else nullcontext():

@@ -42,6 +42,8 @@ SOCKET_PATH_BYTES_MAX = 107
 BUS_PID_NAME = "bus.pid"
 VOLUME_ENTRY_NAME = "lost+found"
 """The entry that an empty volume can have."""
+TRIAL_PREFIX = ".trial-"
+"""The prefix of the temporary entries with which `up` tests the file system."""
 _LONGEST_SOCKET_NAME = "supervisor.sock"
 # A failed first start leaves these files behind; the directory still counts as empty.
 _FAILED_START_LEFTOVERS = frozenset(
@@ -259,7 +261,9 @@ class ClusterDirectory:
         except OSError as exc:
             raise file_error(f"cannot use {self.path}", exc) from exc
         for name in names:
-            if name not in _FAILED_START_LEFTOVERS and name != VOLUME_ENTRY_NAME:
+            if name not in (*_FAILED_START_LEFTOVERS, VOLUME_ENTRY_NAME) and not name.startswith(
+                TRIAL_PREFIX
+            ):
                 raise InputError(
                     f"{self.path} is not empty (it contains {name}) and is not a cluster directory; "
                     "choose another with --dir"
@@ -316,7 +320,7 @@ class ClusterDirectory:
         """Raise `SupervisorError` if `write_config` would fail, for example on a full disk. Changes
         nothing.
         """
-        test_file = self.path / f".trial-{clock.new_node_id()}"
+        test_file = self.path / f"{TRIAL_PREFIX}{clock.new_node_id()}"
         with translate_file_errors(f"cannot write to {self.path}"):
             replace_file(test_file, b" " * len(json.dumps(to_plain(config), indent=2)), mode=0o600)
             test_file.unlink(missing_ok=True)
