@@ -75,7 +75,7 @@ class KeyPair:
 
     def load_into(self, context: ssl.SSLContext) -> None:
         """Load the certificate and key into `context`. Raises CertificateError."""
-        certificate, key = map(_read, (self.cert_file, self.key_file))
+        certificate, key = map(read_pem, (self.cert_file, self.key_file))
         try:
             with (
                 _path_without_boms(self.cert_file) as cert_file,
@@ -143,6 +143,11 @@ class TlsFiles:
         paths = [path for pair in pairs for path in (pair.cert_file, pair.key_file)]
         return tuple(_file_stamp(path) for path in (*paths, self.ca_cert_file, self.ca_cert_dir) if path)
 
+    def authority_files(self) -> list[str]:
+        """Return the paths of the files with trusted CAs. Raises CertificateError."""
+        in_directory = _ca_files_in(self.ca_cert_dir) if self.ca_cert_dir else []
+        return [self.ca_cert_file, *in_directory] if self.ca_cert_file else in_directory
+
     def context(self, *, server_side: bool) -> ssl.SSLContext:
         """Build the context for inter-host links: mutual TLS that verifies the chain but not the hostname.
 
@@ -159,8 +164,7 @@ class TlsFiles:
             # Sessions are never resumed.
             context.num_tickets = 0
         (self.pair if server_side else self.client_pair).load_into(context)
-        if self.knows_authorities:
-            _load_ca_certificates(context, self.ca_cert_file, self.ca_cert_dir)
+        _load_ca_certificates(context, self.authority_files())
         return context
 
     def examine(self, *, between_hosts: bool) -> Validity:
@@ -178,7 +182,7 @@ class TlsFiles:
             # Use the certificate as its own trust anchor: clients decide which CAs they trust.
             server.verify_mode = ssl.CERT_NONE
             client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-            _load_ca_certificates(client, self.pair.cert_file, "")
+            _load_ca_certificates(client, [self.pair.cert_file])
         for context in (server, client):
             context.verify_flags |= ssl.VerifyFlags(_X509_V_FLAG_NO_CHECK_TIME)
         try:
@@ -204,8 +208,8 @@ def ssl_error_reason(error: ssl.SSLError) -> str:
     return (error.reason or str(error)).replace("_", " ").lower()
 
 
-def _load_ca_certificates(context: ssl.SSLContext, file: str, directory: str) -> None:
-    for each in [*([file] if file else []), *(_ca_files_in(directory) if directory else [])]:
+def _load_ca_certificates(context: ssl.SSLContext, files: list[str]) -> None:
+    for each in files:
         with _path_without_boms(each) as path:
             try:
                 context.load_verify_locations(path)
@@ -220,7 +224,7 @@ def _ca_files_in(directory: str) -> list[str]:
 
     def has_certificate(path: Path) -> bool:
         try:
-            return b" CERTIFICATE-" in _read(str(path))
+            return b" CERTIFICATE-" in read_pem(str(path))
         except CertificateError:
             # A subdirectory or an unreadable file.
             return False
@@ -236,7 +240,7 @@ def _path_without_boms(path: str) -> Iterator[str]:
     """Yield the path of the file, or of a copy without BOMs: OpenSSL skips a certificate that follows a
     BOM.
     """
-    text = _read(path)
+    text = read_pem(path)
     if text == Path(path).read_bytes():
         yield path
         return
@@ -255,7 +259,7 @@ def _anonymous_file() -> IO[bytes]:
     return tempfile.TemporaryFile(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 
 
-def _read(path: str) -> bytes:
+def read_pem(path: str) -> bytes:
     """Read a file and strip its BOMs. Unlike OpenSSL's errors, the error raised here names the file."""
     try:
         text = Path(path).read_bytes()

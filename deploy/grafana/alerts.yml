@@ -141,7 +141,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its data to disk"
       - alert: PyclusterCertificateExpires
-        expr: 0 < redis_tls_server_cert_expires_in_seconds < 7 * 86400
+        expr: >
+          0 < redis_tls_server_cert_expires_in_seconds < 7 * 86400
+          or 0 < redis_tls_client_cert_expires_in_seconds < 7 * 86400
+          or 0 < redis_tls_ca_cert_expires_in_seconds < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "the TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "a TLS certificate or CA of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

@@ -2,10 +2,14 @@
 
 from collections.abc import Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from pycluster.runtime import clock
 from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS, PER_HOST_SETTINGS
 from pycluster.supervisor.errors import InputError
+
+if TYPE_CHECKING:
+    from pycluster.runtime.certificates import TlsFiles
 
 TLS_FILE_SETTINGS = tuple(name for name in PATH_SETTINGS if name in HOST_LINK_SETTINGS)
 
@@ -73,10 +77,24 @@ def _check_certificate(settings: Mapping[str, str], *, between_hosts: bool, is_n
         validity = files.examine(between_hosts=between_hosts)
     except CertificateError as exc:
         raise InputError(f"cannot enable TLS: {exc}") from exc
-    warning = f"the certificate {files.pair.cert_file} {validity.warning(now_s)}"
+    paths = [files.pair.cert_file, *([files.client_pair.cert_file] if between_hosts else [])]
+    warning = f"the certificate {' or '.join(dict.fromkeys(paths))} {validity.warning(now_s)}"
     if is_new and validity.problem(now_s):
         raise InputError(f"cannot enable TLS: {warning}")
-    return [warning] if validity.warning(now_s) else []
+    leaf_warnings = [warning] if validity.warning(now_s) else []
+    return [*leaf_warnings, *_authority_warnings(files, now_s)]
+
+
+def _authority_warnings(files: "TlsFiles", now_s: float) -> list[str]:
+    """Warn of expiring CAs. They never prevent a start, because peers may build another chain."""
+    from pycluster.runtime.certificate_chains import read_chains
+    from pycluster.runtime.certificates import CertificateError
+
+    try:
+        authorities = read_chains(files).authorities_in_use(now_s)
+    except CertificateError as exc:
+        return [str(exc)]
+    return [f"{each} {warning}" for each in authorities if (warning := each.validity.warning(now_s))]
 
 
 def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:

@@ -1,25 +1,40 @@
-"""Tracks the expiry of the certificate that nodes present to clients."""
+"""Tracks the expiry of a host's certificates, their issuers and the trusted CAs."""
 
 from collections.abc import Mapping
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 from pycluster.runtime import clock
 from pycluster.runtime.certificates import CertificateError, TlsFiles
 
+if TYPE_CHECKING:
+    from pycluster.runtime.certificate_chains import Chains
 
-def certificate_seconds_left(settings: Mapping[str, str]) -> int:
-    """Return the seconds until the certificate expires, or 0 if it is expired, unusable or not configured."""
-    files = TlsFiles.of(settings)
-    if files is None:
-        return 0
-    return max(int(_expiry_unix_s(files, files.stamps) - clock.unix_ms() / 1_000), 0)
+
+def certificate_seconds_left(settings: Mapping[str, str]) -> dict[str, int]:
+    """Return the seconds until the `server` certificate, the `client` certificate and the first `ca` expire.
+
+    A value is 0 if the certificate is expired, unusable or not configured.
+    """
+    files, now_s = TlsFiles.of(settings), clock.unix_ms() / 1_000
+    if files is None or (chains := _read_chains(files, files.stamps)) is None:
+        return dict.fromkeys(("server", "client", "ca"), 0)
+    kinds = {"server": chains.leaves[:1], "client": chains.leaves[1:], "ca": chains.authorities_in_use(now_s)}
+    return {
+        kind: max(int(min((each.validity.ends_s for each in certificates), default=0) - now_s), 0)
+        for kind, certificates in kinds.items()
+    }
 
 
 @lru_cache(maxsize=1)
-def _expiry_unix_s(files: TlsFiles, _stamps: object) -> float:
-    """Read the expiry time. `_stamps` is part of the cache key, so changed files are read again."""
+def _read_chains(files: TlsFiles, _stamps: object) -> "Chains | None":
+    """Read the certificates. `_stamps` is part of the cache key, so changed files are read again."""
+    # The library takes several megabytes, which a cluster without TLS does not need.
+    from pycluster.runtime.certificate_chains import read_chains
+
     try:
-        return files.examine(between_hosts=False).ends_s
+        files.examine(between_hosts=False)
+        return read_chains(files)
     except CertificateError:
         # `status` and `doctor` report the cause.
-        return 0.0
+        return None

@@ -200,8 +200,9 @@ class MetricsHandler:
             help_text = "1 if the last scrape of the node failed; the err label has the cause"
             node.with_labels(err=each.problem).gauge(f"{name}_error", help_text, int(each.reply is None))
             node.gauge(f"{name}_duration_seconds", "Duration of the last scrape of the node", each.duration_s)
-            help_text = "Time until the TLS certificate expires; 0 if expired or absent"
-            node.gauge("redis_tls_server_cert_expires_in_seconds", help_text, certificate_left_s)
+            for kind, left_s in certificate_left_s.items():
+                help_text = f"Time until the TLS {kind} certificate expires; 0 if expired or absent"
+                node.gauge(f"redis_tls_{kind}_cert_expires_in_seconds", help_text, left_s)
             for parse_error in add_node_metrics(node, each.reply) if each.reply else ():
                 self._limited_log.warning("skipped unparsable stats of %s: %s", instance, parse_error)
         add_proxy_metrics(page, sample)

@@ -113,7 +113,7 @@ FAULTS = {
     "PyclusterWritesLost": ('pycluster_lost_bytes_total{instance="a"}', "0x4 11231x5"),
     "PyclusterLossUnknown": ('pycluster_unknown_losses_total{instance="a"}', "0x4 1x5"),
     "PyclusterDiskFails": ('redis_aof_last_write_status{instance="a"}', "0x10"),
-    "PyclusterCertificateExpires": ('redis_tls_server_cert_expires_in_seconds{instance="a"}', "3600x10"),
+    "PyclusterCertificateExpires": ('redis_tls_ca_cert_expires_in_seconds{instance="a"}', "3600x10"),
 }
 
 

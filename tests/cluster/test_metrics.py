@@ -31,8 +31,6 @@ UNSUPPORTED_SERIES = {
     # Nodes have no such connections to each other.
     *(f"redis_cluster_stats_{kind}bytes_received" for kind in ("", "module_", "pubsub_")),
     *(f"redis_cluster_stats_{kind}bytes_sent" for kind in ("", "module_", "pubsub_")),
-    "redis_tls_ca_cert_expires_in_seconds",
-    "redis_tls_client_cert_expires_in_seconds",
     "redis_tls_certificate_info",
 }
 VALKEY_ONLY_LABELS = {"valkey_release_stage"}
@@ -265,8 +263,9 @@ def test_metrics_server_uses_the_nodes_tls_settings(command_line: CommandLine, t
         get_over_tls(port + 1, context)
     context.load_cert_chain(client_files["tls-cert-file"], client_files["tls-key-file"])
     text = get_over_tls(port + 1, context)
-    [remaining_s] = samples(text)["redis_tls_server_cert_expires_in_seconds"].values()
-    assert 29 * 86_400 < remaining_s <= 30 * 86_400
+    for kind in ("server", "ca"):
+        [remaining_s] = samples(text)[f"redis_tls_{kind}_cert_expires_in_seconds"].values()
+        assert 29 * 86_400 < remaining_s <= 30 * 86_400
 
 
 def is_served(port: int) -> bool:

@@ -17,10 +17,11 @@ class Authority:
     folder: Path
 
     @classmethod
-    def make(cls, folder: Path) -> Self:
+    def make(cls, folder: Path, *, days: int = 30, name: str = "") -> Self:
         """Create a new self-signed root CA."""
         folder.mkdir(parents=True)
-        _openssl(folder, "req", "-x509", *NEW_KEY, *_subject(folder.name), *_files("ca"), "-days", "30")
+        subject = _subject(name or folder.name)
+        _openssl(folder, "req", "-x509", *NEW_KEY, *subject, *_files("ca"), "-days", str(days))
         return cls(folder)
 
     @property
@@ -28,13 +29,14 @@ class Authority:
         """The path of the CA certificate, which peers need in order to trust this CA."""
         return self.folder / "ca.crt"
 
-    def make_intermediate(self, folder: Path) -> Self:
+    def make_intermediate(self, folder: Path, *, days: int = 30) -> Self:
         """Create an intermediate CA that is signed by this one."""
         folder.mkdir(parents=True)
         _openssl(folder, "req", *NEW_KEY, *_subject(folder.name), *_files("ca", "csr"))
         (folder / "ca.ext").write_text("basicConstraints=critical,CA:TRUE\n")
         signed_by = ("-CA", str(self.certificate), "-CAkey", str(self.folder / "ca.key"), "-CAcreateserial")
-        _openssl(folder, "x509", "-req", "-in", "ca.csr", *signed_by, "-extfile", "ca.ext", "-out", "ca.crt")
+        cert_args = ("-days", str(days), "-extfile", "ca.ext", "-out", "ca.crt")
+        _openssl(folder, "x509", "-req", "-in", "ca.csr", *signed_by, *cert_args)
         return type(self)(folder)
 
     def issue(self, name: str, *, days: int = 30, hosts: str = ANY_HOST, usage: str = "") -> dict[str, str]:
