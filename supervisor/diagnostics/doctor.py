@@ -134,7 +134,7 @@ def _check_sockets(host: HostState, cluster: CheckContext) -> list[Finding]:
     serving = [plan for plan in cluster.config.active_nodes if plan.node_id in cluster.replies]
     remedies = {plan.port: restart_node_remedy(plan.name, format_cmd) for plan in serving}
     restart = restart_cluster_remedy(cluster.config, format_cmd)
-    remedies |= {plan.plain_port: restart for plan in serving if plan.plain_port}
+    remedies |= dict.fromkeys(cluster.config.ports if serving else (), restart)
     return [
         Finding(
             "socket",

@@ -147,6 +147,14 @@ def test_doctor_reports_deleted_sockets_and_their_remedy(cluster: LocalCluster) 
     assert path.exists()
 
 
+def test_doctor_reports_the_deleted_socket_of_a_cache_port() -> None:
+    with LocalCluster(nodes=1, replicas=0, cache_port=0) as running:
+        port = urlsplit(running.cache_url).port
+        assert port is not None
+        (path := socket_path(running.directory, port)).unlink()
+        assert f"{path} is missing" in CommandLine(running.directory).run("doctor").stdout
+
+
 def test_restarted_node_listens_on_the_same_socket_path(cluster: LocalCluster) -> None:
     port = cluster.address[1]
     with Cluster(*cluster.address, password=PASSWORD) as client:
