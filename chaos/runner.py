@@ -29,7 +29,7 @@ from pycluster.chaos.workload import client_factory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections import control
-from pycluster.supervisor.monitoring.connections.probe import Target, client_options
+from pycluster.transfer.endpoints import cluster_endpoint
 
 ContextT = TypeVar("ContextT")
 
@@ -60,8 +60,8 @@ def run_on_one_host(
         raise InputError("this cluster has no replicas, so it cannot fail over")
     with control.require_supervisor(path, "its processes would not be restarted"):
         control.request_report(directory.control_socket)
-    host = Target.from_bind(config.host, config.port).host
-    connect = client_factory([(host, node.port) for node in config.sharded_nodes], **client_options(config))
+    seeds, settings = cluster_endpoint(path)
+    connect = client_factory(seeds, **settings)
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
     plan = _adapt_to_consistency(plan, scenario)
     faults = ProcessFaults(directory, connect, plan.seed, on_event)

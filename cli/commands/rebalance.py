@@ -84,7 +84,7 @@ def rebalance_command(
     if moved:
         wait_for_view(change.directory, config)
     # A failover may have happened during the migration.
-    switchovers = _choose_switchovers(query_shards(config) if moved else change.shards)
+    switchovers = _choose_switchovers(query_shards(change.directory, config) if moved else change.shards)
     if switchovers and not dry_run:
         for node, _before in switchovers:
             _promote(change.directory, node)

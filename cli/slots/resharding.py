@@ -54,7 +54,7 @@ class Resharding:
         """
         if not config.nodes:
             raise InputError("this host has no nodes: run the command on a host with nodes")
-        shards = query_shards(config)
+        shards = query_shards(directory, config)
         return cls(directory, shards, count_keys(shards), config.ack_replicas)
 
     def weighted_shards(self, weights: dict[str, float] | None = None) -> list[WeightedShard]:
@@ -96,7 +96,7 @@ class Resharding:
         targets = {each.target for each in transfers}
         for shard in self.shards:
             if shard.shard_id in targets and len(shard.nodes) - 1 < self.ack_replicas:
-                address = f"{shard.nodes[0].host}:{shard.nodes[0].target.port}"
+                address = shard.nodes[0].addresses[-1]
                 raise InputError(
                     f"cannot move slots to {shard.primary}: it has {len(shard.nodes) - 1} replicas, "
                     f"but ack-replicas is {self.ack_replicas}; add one with `add-node --replica-of "

@@ -9,8 +9,11 @@ import hiredis
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange
 from pycluster.cluster.view import NodeId, ShardId
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.bus_state import multi_host_state
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
+from pycluster.supervisor.monitoring.sample import locate_node
 from pycluster.supervisor.wording import join_truncated
 
 REPLY_TIMEOUT_S = 10.0
@@ -45,8 +48,13 @@ class Shard:
         return self.nodes[0].name
 
     @classmethod
-    def from_reply(cls, fields: Mapping[str, Any], config: ClusterConfig) -> Self:
-        """Parse one entry of CLUSTER SHARDS. Raise `KeyError` or `ValueError` if it is invalid."""
+    def from_reply(
+        cls, fields: Mapping[str, Any], config: ClusterConfig, targets: Mapping[NodeId, Target]
+    ) -> Self:
+        """Parse one entry of CLUSTER SHARDS. Raise `KeyError` or `ValueError` if it is invalid.
+
+        `targets` has the nodes' direct addresses, because this host may have no route to an announced one.
+        """
         names = {plan.node_id: plan.name for plan in config.nodes}
         addresses = {plan.node_id: (f"{config.public_host}:{plan.port}",) for plan in config.nodes}
         nodes = sorted(map(reply_to_dict, fields["nodes"]), key=lambda node: bool(node["role"] != "master"))
@@ -62,7 +70,7 @@ class Shard:
                     name=names.get(node["id"], f"{node['endpoint']}:{node['port']}"),
                     host=node["endpoint"],
                     is_up=node["health"] == "online",
-                    target=Target.for_node(config, node["endpoint"], node["port"]),
+                    target=targets.get(node["id"]) or Target.for_node(config, node["endpoint"], node["port"]),
                     addresses=(f"{node['endpoint']}:{node['port']}", *addresses.get(node["id"], ())),
                 )
                 for node in nodes
@@ -70,13 +78,13 @@ class Shard:
         )
 
 
-def query_shards(config: ClusterConfig) -> tuple[Shard, ...]:
+def query_shards(directory: ClusterDirectory, config: ClusterConfig) -> tuple[Shard, ...]:
     """Return all shards that own or can receive slots, sorted by primary name. Blocks.
 
     Raises:
         SupervisorError: no node responds.
     """
-    problem = "no node is running"
+    problem, targets = "no node is running", _direct_targets(directory, config)
     for plan in config.sharded_nodes:
         try:
             [reply] = execute(Target.for_local_node(config, plan), [("CLUSTER", "SHARDS")])
@@ -84,7 +92,7 @@ def query_shards(config: ClusterConfig) -> tuple[Shard, ...]:
                 raise ValueError(str(reply))
             if not isinstance(reply, list):
                 raise ValueError(f"unexpected reply {reply!r:.80}")
-            found = [Shard.from_reply(reply_to_dict(fields), config) for fields in reply]
+            found = [Shard.from_reply(reply_to_dict(fields), config, targets) for fields in reply]
         except (OSError, ValueError, KeyError) as exc:
             problem = str(exc)
         else:
@@ -92,6 +100,14 @@ def query_shards(config: ClusterConfig) -> tuple[Shard, ...]:
     raise SupervisorError(
         f"cannot get the shard layout from any node; is the cluster up? Last error: {problem}"
     )
+
+
+def _direct_targets(directory: ClusterDirectory, config: ClusterConfig) -> dict[NodeId, Target]:
+    targets = {plan.node_id: Target.for_local_node(config, plan) for plan in config.nodes}
+    if state := multi_host_state(directory):
+        for node_id in state.committed_map.members_by_id.keys() - targets.keys():
+            targets[node_id] = locate_node(config, state.committed_map.addressed_member(node_id), 0).target
+    return targets
 
 
 def shard_of(name: str, shards: Sequence[Shard]) -> Shard:

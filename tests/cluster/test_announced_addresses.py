@@ -56,6 +56,11 @@ def test_commands_work_if_the_announced_addresses_are_unreachable(
     command_line.succeed("cli", "FLUSHALL")
     command_line.succeed("cli", "--port", redis_port, "FLUSHALL")
     command_line.succeed("restore", str(tmp_path / "backup"))
+    command_line.succeed("move-slots", "0-99", "--to", str(port + 1))
+    for measure in ("slots", "keys"):
+        command_line.succeed("rebalance", "--by", measure)
+    command_line.succeed("status")
+    command_line.succeed("remove-node", str(port + 1), "--yes")
     assert [command_line.succeed("cli", "GET", key).strip() for key in "ab"] == ["1", "2"]
 
 

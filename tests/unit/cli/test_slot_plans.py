@@ -74,7 +74,7 @@ def test_shard_is_parsed_from_cluster_shards_reply() -> None:
         ["id", plan.node_id, "port", plan.port, "endpoint", "127.0.0.1", "role", role, "health", "online"]
         for plan, role in zip(config.nodes, ("replica", "master"), strict=True)
     ]
-    found = Shard.from_reply({"slots": [0, 5, 7, 7], "nodes": nodes, "id": A}, config)
+    found = Shard.from_reply({"slots": [0, 5, 7, 7], "nodes": nodes, "id": A}, config, {})
     assert (found.primary, found.slots) == ("7001", compress_to_ranges([*range(6), 7]))
     assert [(node.name, node.target.port) for node in found.nodes] == [("7001", 7001), ("7000", 7000)]
     for name in ("7000", "127.0.0.1:7000", "127.0.0.1:7001"):
