@@ -41,6 +41,11 @@ class DumpFile:
         next(iter(self), None)
         return self._splitter.search_catalog
 
+    def read_functions(self) -> dict[str, str]:
+        """Return `functions`, which precede the keys. Call this instead of iterating."""
+        next(iter(self), None)
+        return self.functions
+
     def __iter__(self) -> Iterator[Record]:
         for chunk in self._chunks:
             try:

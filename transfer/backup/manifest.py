@@ -13,10 +13,13 @@ from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.transfer.errors import TransferError
 
 MANIFEST_NAME = "backup.json"
-FORMAT_VERSION = 1
-"""The manifest format version. Increment it when older releases can no longer read a backup."""
+FORMAT_VERSION = 2
+"""The newest manifest format. Increment it when older releases can no longer read a backup.
+
+Only a manifest that `omits_functions` has format 2, so that older releases can read all others.
+"""
 MANIFEST_BYTES_MAX = 32 << 20
-"""The size limit of a manifest, which consists mostly of function library code."""
+"""The size limit of a manifest."""
 
 _FILE_NAME_PATTERN = re.compile(r"\w[\w.-]{0,254}", re.ASCII)
 _SLOT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
@@ -116,6 +119,7 @@ class Manifest:
         cache: the value of ``up --cache`` (the memory shared by a host's nodes), or "" if unset.
         ports: the facts that define the client ports and the number of databases; see `port_facts`.
         authority: the source's `authority_id`.
+        omits_functions: the libraries did not fit in the manifest, and must be read from the RDB files.
     """
 
     release: str
@@ -127,16 +131,18 @@ class Manifest:
     cache: str = ""
     ports: Mapping[str, str] = attrs.field(factory=dict)
     authority: str = ""
+    omits_functions: bool = False
 
     def to_bytes(self) -> bytes:
         """Serialize to JSON. Raises `BackupError` if the result is too large to be read back."""
-        fields = {"format": FORMAT_VERSION, **attrs.asdict(self)}
+        fields = {"format": FORMAT_VERSION if self.omits_functions else 1, **attrs.asdict(self)}
         text = (json.dumps(fields, indent=2) + "\n").encode()
-        if len(text) > MANIFEST_BYTES_MAX:
-            raise BackupError(
-                f"functions, users and settings exceed the limit of {MANIFEST_BYTES_MAX >> 20} MiB"
-            )
-        return text
+        if len(text) <= MANIFEST_BYTES_MAX:
+            return text
+        if not any(each.functions for each in self.data):
+            raise BackupError(f"users and settings exceed the limit of {MANIFEST_BYTES_MAX >> 20} MiB")
+        data = tuple(attrs.evolve(each, functions={}) for each in self.data)
+        return attrs.evolve(self, data=data, omits_functions=True).to_bytes()
 
     @classmethod
     def from_bytes(cls, text: bytes) -> Self:

@@ -11,6 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import IO, BinaryIO
 
+import attrs
+
 from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, archive_opener
 from pycluster.transfer.backup.dump_file import DumpFile, Record
 from pycluster.transfer.backup.manifest import (
@@ -67,7 +69,16 @@ class Backup:
         self.manifest = self._load_manifest()
 
     def _load_manifest(self) -> Manifest:
-        return Manifest.from_bytes(self._read(MANIFEST_NAME))
+        manifest = Manifest.from_bytes(self._read(MANIFEST_NAME))
+        if not manifest.omits_functions:
+            return manifest
+        return attrs.evolve(manifest, data=tuple(map(self._with_functions, manifest.data)))
+
+    def _with_functions(self, data: DataSet) -> DataSet:
+        functions: dict[str, str] = {}
+        for part in data.parts:
+            functions |= DumpFile(part.file, self.chunks(part.file), with_functions=True).read_functions()
+        return attrs.evolve(data, functions=functions)
 
     def check(self, on_progress: Callable[[int], None] = lambda _done_bytes: None) -> None:
         """Verify the checksums of all files, passing the bytes read so far to ``on_progress``.

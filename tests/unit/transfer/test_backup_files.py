@@ -119,8 +119,8 @@ def test_spooling_failure_names_temp_directory(
 
 def test_backup_in_newer_format_is_rejected_with_its_version(folder: Path) -> None:
     manifest = folder / "backup.json"
-    manifest.write_text(json.dumps({**json.loads(manifest.read_text()), "format": 2, "release": "9.0"}))
-    with pytest.raises(BackupError, match=r"created by pycluster 9\.0 in format 2"):
+    manifest.write_text(json.dumps({**json.loads(manifest.read_text()), "format": 3, "release": "9.0"}))
+    with pytest.raises(BackupError, match=r"created by pycluster 9\.0 in format 3"):
         check(str(folder))
 
 

@@ -12,6 +12,10 @@ use crate::Command;
 use crate::call::{Call, CommandResult};
 use crate::shared::help;
 
+/// The maximum total size of a keyspace's libraries. `pycluster restore` holds them in memory, and reads no
+/// more than this from an RDB file.
+const LIBRARIES_BYTES_MAX: usize = 32 << 20;
+
 /// FUNCTION DELETE library-name
 fn delete(call: &mut Call<'_>) -> CommandResult {
     if !call.server.scripting.libraries.remove(call.args.get(2)) {
@@ -79,6 +83,7 @@ fn validate_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> 
     if !call.keys.expires_by_own_clock() {
         return Ok(());
     }
+    check_size(all.code_bytes())?;
     let server = &mut *call.server;
     server.scripting.functions.unload_replaced(all, new);
     let result = new.iter().try_for_each(|library| server.scripting.functions.load(library));
@@ -86,6 +91,15 @@ fn validate_libraries(call: &mut Call<'_>, new: &[Library], all: &Libraries) -> 
         server.scripting.functions.force_sync_with(&server.scripting.libraries);
     }
     result
+}
+
+fn check_size(libraries_bytes: usize) -> CommandResult {
+    if libraries_bytes > LIBRARIES_BYTES_MAX {
+        return Err(CommandError::new(format!(
+            "ERR All function libraries together can have at most {LIBRARIES_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
 }
 
 /// FUNCTION LOAD [REPLACE] function-code
@@ -112,6 +126,8 @@ fn load(call: &mut Call<'_>) -> CommandResult {
     }
     if call.keys.expires_by_own_clock() {
         let server = &mut *call.server;
+        let replaced_bytes = server.scripting.libraries.get(&library.name).map_or(0, |old| old.code.len());
+        check_size(server.scripting.libraries.code_bytes() - replaced_bytes + library.code.len())?;
         server.scripting.functions.sync_with(&server.scripting.libraries);
         server.scripting.functions.load(&library)?;
     }
