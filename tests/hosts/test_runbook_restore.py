@@ -15,7 +15,7 @@ pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)
 @pytest.mark.extended
 def test_keys_are_restored_from_a_backup_and_a_dump(runbook: Runbook) -> None:
     first, _second = hosts = runbook.create(2)
-    add_missing, roll_back = guide_commands("restore.md")
+    add_missing, roll_back = guide_commands("restore.md#undo-a-mistake")
     [load_dump] = guide_commands("restore.md#load-a-dumprdb-file-from-redis")
     [plan, *_] = (plan for plan in first.cli.config.nodes if plan.plain_port)
     shutil.copy(first.cli.path / "nodes" / plan.name / "dump.rdb", first.folder)
@@ -51,7 +51,7 @@ def test_settings_users_and_indexes_are_restored_into_a_new_cluster(runbook: Run
     first.up(*f"--cache 64mb {AUTO_PLACEMENT} --requirepass-file {first.folder}/password".split())
     second.join(first)
     wait_for_placement(first, second)
-    preview, restore, _delete_user = guide_commands("restore.md#restore-settings-and-users")
+    preview, restore, _delete_user = guide_commands("restore.md#rebuild-a-cluster")
     output = runbook.run(first, preview)
     for expected in ("hz", "even if they were deleted after the backup: app", "would be restored: orders"):
         assert expected in output
