@@ -21,10 +21,15 @@ _THAW_SCRIPT = 'timeout "$1" head -n 1; exec fsfreeze --unfreeze "$2"'
 
 
 class DiskImage:
-    """Context manager that mounts a new ext4 or XFS image in a private namespace. Raises `OSError`."""
+    """Context manager that mounts a new ext4 or XFS image in a private namespace. Raises `OSError`.
 
-    def __init__(self, path: Path, file_system: str) -> None:
-        self._path, self._image, self._file_system = path, path.with_suffix(".img"), file_system
+    The image file can be stored in another image, the mounted ``volume``. Freezing that volume stalls fsync
+    and writeback, but not writes to the page cache.
+    """
+
+    def __init__(self, path: Path, file_system: str, volume: "DiskImage | None" = None) -> None:
+        self._path, self._file_system, self.volume = path, file_system, volume
+        self._image = path.with_suffix(".img") if volume is None else volume._path / "disk.img"
 
     def __enter__(self) -> Self:
         unshare_mounts()
@@ -86,6 +91,16 @@ class DiskImage:
     def _mount(self) -> None:
         options = "loop,nouuid" if self._file_system == "xfs" else "loop"
         _run("mount", "-t", self._file_system, "-o", options, str(self._image), str(self._path))
+
+
+@contextmanager
+def image_on_volume(path: Path, file_system: str) -> Iterator[DiskImage]:
+    """Mount a `DiskImage` with a ``volume`` of its own during the block. Raises `OSError`."""
+    with (
+        DiskImage(path.with_name(f"{path.name}-volume"), file_system) as volume,
+        DiskImage(path, file_system, volume) as disk,
+    ):
+        yield disk
 
 
 @contextmanager

@@ -19,7 +19,7 @@ from pycluster.chaos.access import APPLICATION_USER, SECURITY_OPTIONS, Access
 from pycluster.chaos.boot import record_holder
 from pycluster.chaos.boot_faults import COMPILER
 from pycluster.chaos.container import CACHE_PORT, FIREWALL, REDIS_PORT, Container, running_container
-from pycluster.chaos.disks import DiskImage, private_tmpfs
+from pycluster.chaos.disks import DiskImage, image_on_volume, private_tmpfs
 from pycluster.chaos.faults import describe_unhealthy
 from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
 from pycluster.chaos.matrix.database import SourceDatabase, postgres_problem
@@ -46,6 +46,7 @@ FULL_MAXMEMORY_BYTES = 256 << 20
 """A snapshot buffers up to 16 MiB on a slow machine, which must be well below a tenth of this."""
 FULL_BACKLOG_BYTES = 1 << 20
 SHIFT_MAXMEMORY_BYTES = 48 << 20
+SLOW_NODE_TIMEOUT_S = 4
 CONNECT_TIMEOUT_S = 5.0
 """Longer than the client's default, because the TLS handshakes of all cells compete for one GIL."""
 COMMAND_TIMEOUT_S = 180
@@ -79,6 +80,7 @@ class Profile:
         replicas: The replicas of each shard under automatic placement.
         disk_mb: The size of each host's tmpfs, or 0 to use the temporary directory's own file system.
         file_system: The type of each host's `DiskImage`, which replaces the tmpfs.
+        has_volumes: Whether each `DiskImage` has a backing volume.
         is_secured: Whether a multi-host cluster gets `SECURITY_OPTIONS`.
         is_full_cache: Whether the shards are filled before each event, and their peak memory is checked.
         is_container: Whether the cluster is the Compose file's service, to which only ``options`` applies.
@@ -92,6 +94,7 @@ class Profile:
     replicas: int = 0
     disk_mb: int = 64
     file_system: str = ""
+    has_volumes: bool = False
     is_secured: bool = True
     is_full_cache: bool = False
     is_container: bool = False
@@ -138,6 +141,11 @@ SHIFTING = Profile(
 """A cache for the event `shift-sizes` alone, which therefore always gets a new cluster."""
 LONG_NODE_TIMEOUT = attrs.evolve(STORE, options=(*STORE.options, "--cluster-node-timeout", "20000"))
 """For faults that must stay below half the node timeout, even on a busy machine."""
+THROTTLED = attrs.evolve(
+    STORE, options=(*STORE.options, "--cluster-node-timeout", str(1_000 * SLOW_NODE_TIMEOUT_S))
+)
+"""For events whose outage is limited to three node timeouts, even on a busy machine."""
+SLOW_DISKS = attrs.evolve(THROTTLED, file_system="ext4", has_volumes=True)
 WILDCARD_JOINER = attrs.evolve(STORE, host_options=((), ("--bind", "*"), ()))
 PLACED = attrs.evolve(STORE, zones=("a", "b", "c"), replicas=1)
 REPLICA_PER_ZONE = attrs.evolve(STORE, hosts=4, zones=("a", "b", "c", "a"), replicas=2)
@@ -207,6 +215,8 @@ class Deployment(ABC):
 
     keyspaces: Sequence[Port] = tuple(KEYSPACES)
     """One port of each keyspace."""
+    disks: Sequence[DiskImage] = ()
+    """The disk image of each host, if the profile has a file system."""
     profile: Profile
     """Set by the runner."""
     database: SourceDatabase
@@ -347,6 +357,7 @@ class MultiHost(Deployment):
 
     def __init__(self, cluster: HostCluster) -> None:
         self.cluster = cluster
+        self.disks = [each.disk for each in cluster.hosts if each.disk]
         super().__init__(
             [each.directory for each in cluster.hosts], [each.name for each in cluster.hosts], PORT
         )
@@ -409,8 +420,11 @@ class PlacedHosts(Deployment):
 class SingleHost(Deployment):
     """One host on loopback, with two replicas per shard. It has no relay."""
 
-    def __init__(self, directory: ClusterDirectory, supervisor: Supervisor, port: int) -> None:
+    def __init__(
+        self, directory: ClusterDirectory, supervisor: Supervisor, port: int, disk: DiskImage | None
+    ) -> None:
         self._supervisor = supervisor
+        self.disks = [disk] if disk else []
         super().__init__([directory], ["127.0.0.1"], port)
 
     def start_supervisor(self) -> None:
@@ -475,6 +489,8 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
     """Run a temporary cluster during the block. Raises `SupervisorError` if it fails to start."""
 
     def disk(path: Path) -> AbstractContextManager[DiskImage | None]:
+        if profile.has_volumes:
+            return image_on_volume(path, profile.file_system)
         if profile.file_system:
             return DiskImage(path, profile.file_system)
         if capabilities.no_disks or not profile.disk_mb:
@@ -508,14 +524,14 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
         return
     with ExitStack() as stack:
         directory = ClusterDirectory(Path(stack.enter_context(tempfile.TemporaryDirectory())) / "1")
-        stack.enter_context(disk(directory.path))
+        image = stack.enter_context(disk(directory.path))
         supervisor, port = Supervisor(directory, "127.0.0.1"), find_free_port_range(_METRICS_OFFSET + 1)
         stack.callback(supervisor.close)
         # Unlike closing the supervisor, `down` also stops the processes that have outlived theirs.
         stack.callback(lambda: last_error_line(supervisor.start_command("down")))
         nodes = ("--nodes", str(3 * SHARDS), "--replicas", "2", "--port", str(port))
         supervisor.start(*nodes, "--save", "", *_up_options(profile, port))
-        yield SingleHost(directory, supervisor, port)
+        yield SingleHost(directory, supervisor, port, image)
 
 
 def _up_options(profile: Profile, base_port: int) -> list[str]:

@@ -20,8 +20,10 @@ from pycluster.chaos.matrix.deployments import (
     PUBLISHED_PORTS,
     REPLICA_PER_ZONE,
     SHIFTING,
+    SLOW_DISKS,
     SNAPSHOTS,
     STORE,
+    THROTTLED,
     WILDCARD_JOINER,
 )
 from pycluster.chaos.matrix.events import (
@@ -35,6 +37,7 @@ from pycluster.chaos.matrix.events import (
     processes,
     resources,
     short_faults,
+    slowness,
 )
 from pycluster.chaos.matrix.events.base import Event, Stage
 from pycluster.chaos.matrix.events.size_shift import shift_sizes
@@ -66,6 +69,10 @@ def _lag_then_crash(*kinds: str) -> Event:
 
 def _short_fault(act: Callable[[Stage], None]) -> Event:
     return Event(act, is_planned=True, profile=LONG_NODE_TIMEOUT, needs_hosts=True)
+
+
+def _throttle(*kinds: str, pause_s: float) -> Event:
+    return Event(partial(slowness.throttle, kinds=kinds, pause_s=pause_s), profile=THROTTLED)
 
 
 def _reboot(
@@ -247,6 +254,10 @@ EVENTS: Mapping[str, Event] = {
     },
     "blackout-primary": _short_fault(partial(short_faults.black_out, host_index=0)),
     "blackout-replica": _short_fault(partial(short_faults.black_out, host_index=1)),
+    "throttled-processes": _throttle("primary", "bus", "proxy", pause_s=slowness.THROTTLED_PAUSE_S),
+    "slow-replica": _throttle("replica", pause_s=slowness.SLOW_REPLICA_PAUSE_S),
+    "slow-fsync": Event(slowness.slow_fsync, profile=SLOW_DISKS),
+    "stalled-disk": Event(slowness.stall_disk, profile=SLOW_DISKS),
     "reboot-host": _reboot(slice(1)),
     "reboot-late-network": _reboot(slice(1), fault=missing_address),
     "reboot-late-interface": attrs.evolve(

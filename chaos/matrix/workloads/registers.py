@@ -21,7 +21,10 @@ class Registers(Workload):
     # The plain port's addresses include the relays.
     ports = ALL_PORTS - {Port.UNIX, Port.RELAY}
     events = frozenset(
-        {"latency-*", "packet-loss-*", "blackout-*", "cut-link", "reboot-*", "power-cut-*", "acknowledged-*"}
+        {
+            *("latency-*", "packet-loss-*", "blackout-*", "cut-link", "reboot-*", "power-cut-*"),
+            *("acknowledged-*", "throttled-*", "slow-*", "stalled-*"),
+        }
     )
     pause_s = 0.2
 

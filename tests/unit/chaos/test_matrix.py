@@ -11,6 +11,7 @@ from pycluster.chaos.matrix import load as load_module
 from pycluster.chaos.matrix.cells import Cell, Result, Status
 from pycluster.chaos.matrix.deployments import Capabilities
 from pycluster.chaos.matrix.events import EVENTS
+from pycluster.chaos.matrix.events.slowness import longest_gap_s
 from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.load import CellRun, Load
 from pycluster.chaos.matrix.ports import Port
@@ -119,6 +120,13 @@ def test_cells_that_need_root_are_skipped_with_the_reason():
     assert exclusion(Cell("locks", Port.NODE, "full-disk"), limited) == Result(Status.SKIPPED, "no disks")
     assert exclusion(Cell("locks", Port.PLAIN, "migration"), limited) == Result(Status.NOT_APPLICABLE)
     assert exclusion(Cell("locks", Port.NODE, "migration"), limited) is None
+
+
+@pytest.mark.parametrize(
+    ("times_s", "gap_s"), [([], 16), ([9, 11, 24, 25], 13), ([11, 12, 40], 14), ([15, 19, 23], 5)]
+)
+def test_outage_includes_the_start_and_the_end_of_the_fault(times_s, gap_s):
+    assert longest_gap_s(times_s, 10, 26) == gap_s
 
 
 def test_django_row_is_skipped_without_django():
