@@ -6,7 +6,8 @@ import attrs
 
 from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.local import ShardWait, message_class
-from pycluster.cluster.view import is_hex_id
+from pycluster.cluster.view import is_counter, is_hex_id
+from pycluster.cluster.wire import LATER
 
 _DEGRADING_KINDS = (
     *("bus-link", "proxy-crash", "proxy-panic", "host-away", "waits"),
@@ -119,6 +120,7 @@ class FindingsReply:
         waits: The shards that cannot accept writes; None unless the host is the coordinator.
         problem: Why the host's processes were not checked; empty if they were.
         is_unreachable: `problem` is the error of the connection to the host's bus.
+        state_write_ms: `BusStatus.state_write_ms` of the host, which may be a witness.
     """
 
     wire_name = "FindingsReply"
@@ -127,3 +129,4 @@ class FindingsReply:
     waits: tuple[ShardWait, ...] | None = None
     problem: str = ""
     is_unreachable: bool = False
+    state_write_ms: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})

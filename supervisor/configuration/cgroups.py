@@ -12,6 +12,7 @@ PROC = Path("/proc")
 
 _V1, _V2 = "cgroup", "cgroup2"
 _OCTAL_ESCAPE = re.compile(r"\\([0-7]{3})")
+_CPU_PERIODS = re.compile(r"^nr_periods ([0-9]+)\nnr_throttled ([0-9]+)$", re.MULTILINE)
 _HIERARCHICAL_LIMIT = re.compile(r"^hierarchical_memory_limit ([0-9]+)$", re.MULTILINE)
 
 
@@ -21,6 +22,17 @@ class _Mount(NamedTuple):
     file_system: str
     root: PurePosixPath
     directory: Path
+
+
+class CpuThrottling(NamedTuple):
+    """How many periods of a CPU quota have elapsed, and in how many of them the quota was used up."""
+
+    periods: int
+    throttled_periods: int
+
+    def ratio_since(self, before: "CpuThrottling") -> float:
+        """Return the share of the periods since `before` that were throttled."""
+        return (self.throttled_periods - before.throttled_periods) / max(self.periods - before.periods, 1)
 
 
 def memory_limit_bytes(pid: int | None = None) -> int | None:
@@ -48,6 +60,16 @@ def usable_cores_count() -> int:
     """Return the number of cores that the calling process can use, given its affinity and its CPU quotas."""
     quotas = (quota for mount, group in _cgroups("cpu", None) for quota in _cpu_quotas(mount, group))
     return min([len(os.sched_getaffinity(0)), *map(math.ceil, quotas)])
+
+
+def cpu_throttling(pid: int) -> CpuThrottling:
+    """Return the counters of the most throttled among a process's cgroup and its ancestors."""
+    found = [CpuThrottling(0, 0)]
+    for mount, group in _cgroups("cpu", pid):
+        for ancestor in (group, *group.parents):
+            if counters := _CPU_PERIODS.search(_read(mount.directory / ancestor / "cpu.stat")):
+                found.append(CpuThrottling(*map(int, counters.groups())))
+    return max(found, key=lambda each: (each.throttled_periods, each.periods))
 
 
 def _cgroups(controller: str, pid: int | None) -> Iterator[tuple[_Mount, PurePosixPath]]:

@@ -15,6 +15,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.configuration.cgroups import usable_cores_count
 from pycluster.supervisor.diagnostics.checks.cluster_checks import check_indexes, check_shards
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.delay_checks import check_cpu_quota, check_delays
 from pycluster.supervisor.diagnostics.checks.duty_checks import check_backups, check_duties, check_followers
 from pycluster.supervisor.diagnostics.checks.file_checks import check_files, read_cluster_files
 from pycluster.supervisor.diagnostics.checks.host_checks import (
@@ -45,7 +46,8 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.monitoring.sample import locate_node
 
 _CAUSES_FIRST = (
-    *("state", "disk", "slow-disk", "secret", "certificate", "second-cluster", "replaced", "supervisor"),
+    *("state", "disk", "slow-disk", "cpu-quota", "slow-cpu"),
+    *("secret", "certificate", "second-cluster", "replaced", "supervisor"),
     *("bus-port", "host-away", "bus-link", "trouble", "silent", "quorum", "proxy", "proxy-crash"),
     *("client-limit", "no-owner", "waits", "replication"),
 )
@@ -87,6 +89,7 @@ def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     yield from findings
     yield from check_exits(cluster, host.report) if isinstance(host.report, ClusterReport) else ()
     yield from _check_own_host(host, cluster, supervisor)
+    yield from check_delays(cluster, host.peers)
     yield from (*check_shards(cluster), *check_replication(cluster), *check_indexes(cluster))
     yield from check_settings_lag(host, cluster)
     yield from check_duties(host.saved.committed_map, cluster.format_cmd) if host.saved else ()
@@ -149,6 +152,7 @@ def _query(
 def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
     yield from check_disk_and_certificate(host.directory, host.config, cluster.format_cmd)
     yield from check_processes(host, cluster, supervisor)
+    yield from check_cpu_quota(host, cluster)
     yield from check_lease_expiries(host.directory.path, cluster.format_cmd)
     yield from check_proxy_ports(cluster, host.proxy_stats, usable_cores_count())
     yield from check_resources(cluster, host.directory.path)

@@ -6,6 +6,7 @@ from collections import Counter
 from pycluster.cluster.history.loss import is_loss_unknown
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zone
+from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.history import HISTORY_FILE_NAME, parse_failover_records, read_history
@@ -81,10 +82,14 @@ def add_cluster_metrics(cluster: Series, sample: Sample[NodeInfo]) -> None:
     if bus is None:
         return
     cluster.gauge("pycluster_epoch", "Latest version of the cluster map", bus.current_epoch)
+    help_text = "Duration of a recent or running write of this host's cluster map, or 0 below 0.5 s"
+    cluster.gauge("pycluster_state_write_seconds", help_text, bus.state_write_ms / 1_000)
     local_ids = {plan.node_id for plan in config.active_nodes}
+    delays = {each.node_id: each.delays for each in bus.delayed}
     for node in sample.records.values():
         if node.node_id in local_ids:
             _add_member_metrics(cluster, node, sample.primaries.get(node.shard_id))
+            _add_delay_metrics(cluster, node, delays.get(node.node_id, NO_DELAYS))
     help_text = "Slots or ports that are unavailable for writes, and what they are waiting for"
     for wait in unavailable_shards(bus)[:UNAVAILABLE_SHARDS_MAX]:
         data = f"port {wait.plain_port}" if wait.plain_port else wait.slots
@@ -124,6 +129,17 @@ def instance_label(host: str, port: int) -> str:
     unique.
     """
     return f"{socket.gethostname() if host in WILDCARD_HOSTS else host}:{port}"
+
+
+def _add_delay_metrics(cluster: Series, node: NodeRecord, delays: Delays) -> None:
+    """Add the delays that the bus has measured, which include those of a node that does not respond."""
+    member = cluster.with_labels(instance=instance_label(node.host, node.port))
+    help_text = "Duration of the node's slowest recent or running write or fsync, or 0 below 0.5 s"
+    member.gauge("pycluster_disk_latency_seconds", help_text, delays.disk_latency_ms / 1_000)
+    help_text = "How long writes have been waiting for the node's disk, or 0 below 0.5 s"
+    member.gauge("pycluster_write_stall_seconds", help_text, delays.write_stall_ms / 1_000)
+    help_text = "Share of the last seconds in which the node waited for a CPU, or 0 below 0.5"
+    member.gauge("pycluster_cpu_delay_ratio", help_text, delays.cpu_delay_ms / 1_000)
 
 
 def _add_member_metrics(cluster: Series, node: NodeRecord, primary: NodeRecord | None) -> None:

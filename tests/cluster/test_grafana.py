@@ -113,6 +113,9 @@ FAULTS = {
     "PyclusterWritesLost": ('pycluster_lost_bytes_total{instance="a"}', "0x4 11231x5"),
     "PyclusterLossUnknown": ('pycluster_unknown_losses_total{instance="a"}', "0x4 1x5"),
     "PyclusterDiskFails": ('redis_aof_last_write_status{instance="a"}', "0x10"),
+    "PyclusterDiskStalls": ('pycluster_write_stall_seconds{instance="a"}', "0x9 6"),
+    "PyclusterDiskSlow": ('pycluster_disk_latency_seconds{instance="a"}', "1.5x10"),
+    "PyclusterCpuThrottled": ('pycluster_cpu_delay_ratio{instance="a"}', "0.9x10"),
     "PyclusterCertificateExpires": ('redis_tls_ca_cert_expires_in_seconds{instance="a"}', "3600x10"),
 }
 
@@ -174,6 +177,21 @@ def test_follower_alerts_tell_a_lagging_follower_from_a_dead_one(tmp_path: Path)
         scenario(database(2, "0.2x10")),
         scenario(database(1, "30x10"), "PyclusterFollowerBehind"),
         scenario(database(0, "0+60x10"), "PyclusterFollowerDown"),
+    )
+
+
+def test_delay_alerts_ignore_a_busy_machine(tmp_path: Path) -> None:
+    busy = {
+        'pycluster_cpu_delay_ratio{job="j",instance="a"}': "0.7x10",
+        'pycluster_disk_latency_seconds{job="j",instance="a"}': "0.5x4 3 0.5x4",
+        'pycluster_write_stall_seconds{job="j",instance="a"}': "0.5x10",
+    }
+    quota = {'pycluster_findings{job="j",kind="cpu-quota",where="CPU"}': "1x10"}
+    check_rules(
+        tmp_path,
+        scenario(busy),
+        scenario(busy | quota, "PyclusterCpuThrottled"),
+        scenario({'pycluster_state_write_seconds{instance="a"}': "1.5x10"}, "PyclusterDiskSlow"),
     )
 
 

@@ -140,6 +140,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its data to disk"
+      - alert: PyclusterDiskStalls
+        # Without `for`, this fires before the alerts for its symptoms.
+        expr: pycluster_write_stall_seconds >= 5
+        labels: {severity: critical}
+        annotations:
+          summary: "writes to {{ $labels.instance }} have been waiting for its disk for {{ $value | humanizeDuration }}"
+      - alert: PyclusterDiskSlow
+        expr: pycluster_disk_latency_seconds >= 1 or pycluster_state_write_seconds >= 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "the disk of {{ $labels.instance }} is slow: a write or fsync takes {{ $value | humanizeDuration }}"
+      - alert: PyclusterCpuThrottled
+        # A machine that is merely busy stays below 0.9, so a lower value needs the evidence of a quota.
+        expr: >
+          pycluster_cpu_delay_ratio >= 0.9
+          or (pycluster_cpu_delay_ratio > 0 and on (job) pycluster_findings{kind="cpu-quota"})
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} waits for a CPU {{ $value | humanizePercentage }} of the time"
       - alert: PyclusterCertificateExpires
         expr: >
           0 < redis_tls_server_cert_expires_in_seconds < 7 * 86400

@@ -10,6 +10,7 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.configuration.cluster_config import NodePlan
 from pycluster.supervisor.diagnostics.checks.context import ISOLATION, CheckContext
+from pycluster.supervisor.diagnostics.checks.delay_checks import delay_of
 from pycluster.supervisor.diagnostics.checks.proxy_checks import proxy_bug_remedy
 from pycluster.supervisor.diagnostics.checks.remedies import (
     CommandFormatter,
@@ -100,7 +101,8 @@ def check_processes(host: HostState, cluster: CheckContext, supervisor: Remedy |
                 f"not responding ({cluster.errors.get(key, state) if state == 'not serving' else state})"
             )
             silent = Finding("silent", plan.name, problem, remedy, cluster.impact(key), explains=(key,))
-            yield silent if process else attrs.evolve(silent, symptom_of=(f"exit of {key}",))
+            causes = {"not serving": (delay_of(key),), "not running": (f"exit of {key}",)}
+            yield attrs.evolve(silent, symptom_of=causes.get(state, ()))
         elif reply and reply.problems.commands:
             remedy = _failed_commands_remedy(cluster, plan.name, reply.link)
             yield Finding("trouble", plan.name, reply.problems.commands, remedy, cluster.impact(key))

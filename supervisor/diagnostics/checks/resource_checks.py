@@ -10,7 +10,6 @@ from pathlib import Path
 import attrs
 
 from pycluster.cluster.messages.findings import Finding, Remedy
-from pycluster.runtime.polling import poll
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.memory import (
     RESIDENT_FACTOR,
@@ -33,7 +32,6 @@ from pycluster.supervisor.diagnostics.checks.remedies import (
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.hints import program_name
-from pycluster.supervisor.monitoring.collector import probe_nodes
 from pycluster.supervisor.monitoring.data_files import describe_disk_problem
 from pycluster.supervisor.monitoring.node_info import NodeInfo
 from pycluster.supervisor.monitoring.node_problems import COORDINATION_SETTING, SyncFault, aof_problem
@@ -43,7 +41,6 @@ from pycluster.supervisor.wording import join_truncated
 
 _RESIDENT_SLACK_BYTES = 8 << 20
 """The free memory that the allocator may keep, whatever the limit."""
-FSYNC_S_MAX = 2
 _ON_ALL_HOSTS = ", here and on the hosts of its replicas"
 
 
@@ -94,11 +91,6 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
             affects = f"new clients of port {plan.plain_port or plan.port}"
             is_lowered = limit < configured_maxclients(config, plan.plain_port)
             yield client_limit_finding(cluster, plan.name, limit, affects, is_lowered=is_lowered)
-    for plan in _nodes_with_slow_fsync(cluster):
-        problem = f"its disk is slow: an fsync has been running for over {FSYNC_S_MAX} s"
-        remedy = Remedy("reduce other I/O on that disk or replace it; do not restart the node")
-        affects = cluster.impact(plan.node_id, operations="the durability")
-        yield Finding("slow-disk", plan.name, problem, remedy, affects, explains=(plan.node_id,))
     yield from check_node_memory(cluster, total_memory_bytes(config.supervisor_pid))
 
 
@@ -121,22 +113,6 @@ def client_limit_finding(
         restart = restart_cluster_remedy(cluster.config, cluster.format_cmd)
         remedy = restart.preceded_by(Remedy(f"{action} ulimit -Hn"))
     return Finding("client-limit", where, problem, remedy, affects)
-
-
-def _nodes_with_slow_fsync(cluster: CheckContext) -> list[NodePlan]:
-    def pending(reply: NodeInfo | None) -> str | None:
-        return (
-            reply.info.get("aof_fsynced_offset") if reply and reply.number("aof_pending_bio_fsync") else None
-        )
-
-    plans = [plan for plan, reply in cluster.local_replies if pending(reply)]
-    for _ in poll(FSYNC_S_MAX, FSYNC_S_MAX / 20):
-        replies = zip(plans, probe_nodes(cluster.config, plans), strict=True)
-        if not (
-            plans := [plan for plan, now in replies if pending(now) == pending(cluster.replies[plan.node_id])]
-        ):
-            break
-    return plans
 
 
 def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Finding]:

@@ -151,3 +151,18 @@ def test_cpu_quota_limits_the_usable_cores(
     monkeypatch.setattr(os, "sched_getaffinity", lambda _pid: set(range(16)))
     system.write(mounts, membership, files)
     assert cgroups.usable_cores_count() == expected
+
+
+@pytest.mark.parametrize(
+    ("mounts", "membership", "folder"), [(V2, "0::/pod/box", ""), (CPU_V1, "3:cpu,cpuacct:/pod/box", "cpu/")]
+)
+def test_throttling_includes_the_quota_of_an_ancestor(
+    system: FakeSystem, mounts: str, membership: str, folder: str
+) -> None:
+    files = {
+        f"{folder}pod/cpu.stat": "usage_usec 9\nnr_periods 50\nnr_throttled 40\nthrottled_usec 7",
+        f"{folder}pod/box/cpu.stat": "nr_periods 0\nnr_throttled 0",
+    }
+    system.write(mounts, membership, files, pid="7")
+    assert cgroups.cpu_throttling(7) == (50, 40)
+    assert cgroups.cpu_throttling(7).ratio_since(cgroups.CpuThrottling(40, 35)) == 0.5
