@@ -134,7 +134,8 @@ def follow(
             _check(options)
             return
         if log_file is None:
-            _drop_unread_output(log_format)
+            # A full pipe or a stopped terminal must not block the follower.
+            enable_output_dropping()
         _follow(_connect_to_cache(path, url), options)
     except (ConfigurationError, UsageError) as exc:
         if log_file:
@@ -155,12 +156,6 @@ def _log_and_exit(error: Exception, status: int) -> NoReturn:
     for line in str(error).splitlines():
         log.error("%s", line)
     sys.exit(status)
-
-
-def _drop_unread_output(log_format: logs.LogFormat) -> None:
-    """Keep a full pipe or a stopped terminal from blocking the follower."""
-    enable_output_dropping()
-    logs.setup("follow", log_format=log_format)  # the previous handler writes to the replaced stream
 
 
 def _follow(client: "Cluster[bytes]", options: "FollowerOptions") -> None:

@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 from typing import NoReturn, Protocol
 
+from pycluster.runtime.reporting.line_queue import flush_all
+
 
 class DetachCallback(Protocol):
     """A callback that makes the parent exit, with status 0 if ``ok``, and redirects output to the
@@ -27,6 +29,7 @@ def daemonize(directory: Path, output: Path) -> DetachCallback:
         output: The file that receives the child's stdout and stderr after the callback.
     """
     read_fd, write_fd = os.pipe()
+    flush_all()
     sys.stdout.flush()
     child = os.fork()
     if child != 0:
@@ -38,6 +41,7 @@ def daemonize(directory: Path, output: Path) -> DetachCallback:
     os.chdir(directory)
 
     def detach(ok: bool = True) -> None:
+        flush_all()
         sys.stdout.flush()
         null = os.open(os.devnull, os.O_RDWR)
         log = os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)

@@ -4,6 +4,7 @@ Each process calls :func:`setup` once, with its kind (``bus``, ``supervisor``, `
 port.
 """
 
+import io
 import json
 import logging
 import os
@@ -15,7 +16,8 @@ from typing import IO, Literal
 
 from pycluster.runtime.parsing.text import split_lines
 from pycluster.runtime.reporting.escaping import escape_line
-from pycluster.runtime.reporting.log_file import LogFileHandler
+from pycluster.runtime.reporting.line_queue import flush_all
+from pycluster.runtime.reporting.log_file import DescriptorHandler, LogFileHandler
 
 # The file descriptors of stdout and stderr.
 STDOUT_STDERR_FDS = (1, 2)
@@ -60,14 +62,23 @@ def setup(
             writable.
         output: descriptors to redirect to ``file``, to capture output that bypasses `logging`.
     """
-    handler: logging.Handler
-    if file is not None:
-        handler = LogFileHandler(file, output)
-    else:
-        handler = logging.StreamHandler(stream if stream is not None else sys.stderr)
+    # The lines of the earlier configuration come first.
+    flush_all()
+    handler = _stream_handler(stream or sys.stderr) if file is None else LogFileHandler(file, output)
     handler.setFormatter(_FORMATTERS[log_format](process, port))
     logging.basicConfig(handlers=[handler], level=LEVELS[level], force=True)
     logging.captureWarnings(True)
+
+
+def _stream_handler(stream: IO[str] | None) -> logging.Handler:
+    if stream is None:
+        # The process was started with this stream closed.
+        return logging.NullHandler()
+    try:
+        return DescriptorHandler(stream.fileno(), getattr(stream, "encoding", "utf-8"))
+    except io.UnsupportedOperation:
+        # An in-memory stream cannot block.
+        return logging.StreamHandler(stream)
 
 
 def set_level(level: str) -> None:

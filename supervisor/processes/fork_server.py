@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 from pycluster.runtime.frames import FrameDecoder, encode_frame
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
+from pycluster.runtime.reporting.line_queue import flush_all
 from pycluster.runtime.reporting.logs import indent_traceback
 from pycluster.runtime.sockets.shared_sockets import DESCRIPTORS_MAX
 from pycluster.supervisor.processes.child_setup import EntryPoints, run_child
@@ -97,9 +98,11 @@ class ForkServer:
         except SystemExit as exc:
             status = exc.code if isinstance(exc.code, int) else int(exc.code is not None)
         except BaseException:
+            flush_all()
             print(indent_traceback(traceback.format_exc()), file=sys.stderr)
         finally:
             with contextlib.suppress(Exception):
+                flush_all()
                 sys.stdout.flush()
                 sys.stderr.flush()
             os._exit(status)

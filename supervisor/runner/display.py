@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime import clock
+from pycluster.runtime.reporting.line_queue import LineQueue
 from pycluster.supervisor.changes.checks.open_files import ClientCapacity
 from pycluster.supervisor.monitoring.report.capacity import describe_memory
 from pycluster.supervisor.monitoring.report.connection_help import Credentials, connection_instructions
@@ -61,16 +62,18 @@ class Display(ABC):
     def __init__(self, options: DisplayOptions) -> None:
         self._options = options
         self._is_ready = False
+        self._events = LineQueue(self._print_events)
+        """The output may be a file on a stalled disk, which must not block the running supervisor."""
 
     def show_event(self, child: "Child", event: "ChildEvent", report: Callable[[], ClusterReport]) -> None:
         """Display a child's lifecycle event. `report` builds the cluster state, which only startup needs."""
         if child.plan is None and event.name == "SERVING" and not child.restarts:
             # Clients do not need the bus, so only its restarts are shown, not its first start.
             return
-        if self._is_ready:
-            self._print_unless_detached(f"{_wall_time()}  {describe_event(child, event)}")
-        else:
+        if not self._is_ready:
             self._show_progress(child, event, report())
+        elif self._options.is_foreground:
+            self._events.put(f"{_wall_time()}  {describe_event(child, event)}".encode())
 
     def show_ready(
         self,
@@ -153,7 +156,14 @@ class Display(ABC):
 
     def _print_unless_detached(self, text: str) -> None:
         if self._options.is_foreground or not self._is_ready:
+            self._events.flush()
             self.show_note(text)
+
+    def _print_events(self, lines: Sequence[bytes], dropped_count: int) -> None:
+        if dropped_count:
+            self.show_note(f"dropped {dropped_count} lines, because the output could not be written")
+        for line in lines:
+            self.show_note(line.decode())
 
 
 class PlainDisplay(Display):

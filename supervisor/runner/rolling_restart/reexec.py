@@ -13,6 +13,7 @@ from typing import Any, NoReturn, Self
 
 import attrs
 
+from pycluster.runtime.reporting.line_queue import flush_all
 from pycluster.supervisor.errors import InputError
 
 PYTHONPATH_ENV_VAR = "PYTHONPATH"
@@ -63,6 +64,8 @@ class ReexecCommand:
         environment = {name: value for name, value in os.environ.items() if name != PYTHONPATH_ENV_VAR}
         if self.search_path:
             environment[PYTHONPATH_ENV_VAR] = self.search_path
+        flush_all()
+        flush_all()
         sys.stdout.flush()
         sys.stderr.flush()
         # PID 1 would lose a SIGTERM until the replacement has a handler.

@@ -24,6 +24,7 @@ def handler(path: Path) -> Iterator[LogFileHandler]:
 
 def _log(handler: logging.Handler, text: str) -> None:
     handler.handle(logging.LogRecord("test", logging.INFO, "", 0, text, None, None))
+    handler.flush()
 
 
 def test_log_is_reopened_after_rename_or_delete(path: Path, handler: LogFileHandler) -> None:
