@@ -125,6 +125,10 @@ class Bus:
             return FindingsReply(problem=OLDER_VERSION_ERROR)
         return await self._queries.handle(query, None if self.peers is None else self.peers.connect)
 
+    async def watch_lease_page(self) -> None:
+        """Keep the lease page available to the nodes, until cancelled."""
+        await self._nodes.watch_lease_page()
+
     async def serve_connection(self, stream: trio.SocketStream) -> None:
         """Serve a node, the supervisor or the CLI until it disconnects or violates the protocol."""
         if self._connections_count >= CONNECTIONS_MAX:

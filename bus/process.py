@@ -34,7 +34,7 @@ from pycluster.runtime.sockets.private_socket import listen_privately
 from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
 from pycluster.runtime.sockets.tcp_links import LinkTimeout
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage, remove_page
+from pycluster.shared_state.lease_location import open_page, remove_page
 from pycluster.shared_state.state_file import StateFile, load
 from pycluster.shared_state.state_format import StateFileError, to_persistent_state
 
@@ -102,9 +102,7 @@ async def serve(
     bus = Bus(host, state_file, node_timeout_ms=node_timeout_ms, has_supervisor=spec.has_supervisor)
     if spec.bus_port or host.lease_until_ms is not None:
         # Even without a bus port, nodes need a lease whenever other hosts are voters.
-        bus.runner.lease = SharedLease(
-            LeasePage(spec.directory / PAGE_FILE_NAME), node_timeout_ms=node_timeout_ms
-        )
+        bus.runner.lease = SharedLease(open_page(spec.directory), node_timeout_ms=node_timeout_ms)
     else:
         remove_page(spec.directory)
     # Created before the runner starts, which would otherwise publish a lease.
@@ -137,6 +135,7 @@ async def serve(
             if spec.certificate_names:
                 tasks.start_soon(keep_new, spec.directory, spec.secret, spec.certificate_names)
             tasks.start_soon(bus.pubsub.run)
+            tasks.start_soon(bus.watch_lease_page)
             if probation is not None:
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host, probation)
                 await tasks.start(bus.peers.run)

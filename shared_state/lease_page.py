@@ -1,13 +1,12 @@
 """The shared-memory page that holds a host's lease: the time until which its primaries may accept writes.
 
 The bus writes it, and the engine reads it (`ownership/lease.rs`). The page outlives the bus, so a lease that
-is not renewed simply expires. A single-host cluster has no page.
+is not renewed simply expires. A single-host cluster has no page. `lease_location` creates the page.
 """
 
 import mmap
 import os
 import sys
-from contextlib import suppress
 from pathlib import Path
 
 PAGE_FILE_NAME = "lease"
@@ -34,9 +33,21 @@ class LeasePage:
                 # SIGBUS.
                 os.pwrite(descriptor, bytes(PAGE_BYTES), 0)
             self._memory = mmap.mmap(descriptor, PAGE_BYTES)
+            self._identity = os.fstat(descriptor)
         finally:
             os.close(descriptor)
         self._header = memoryview(self._memory)[:_HEADER_BYTES].cast("Q")
+
+    def is_at(self, path: Path) -> bool:
+        """Return whether opening `path` yields this page."""
+        try:
+            return os.path.samestat(path.stat(), self._identity)
+        except OSError:
+            return False
+
+    def copy_from(self, other: "LeasePage") -> None:
+        """Take over the contents of another page."""
+        self._memory[:] = other._memory[:]
 
     def write(self, until_ms: int | None) -> None:
         """Set the lease expiry, on the clock that includes suspended time. None means that it never
@@ -85,7 +96,7 @@ def read_page(directory: Path) -> tuple[int | None, str]:
     try:
         page = (directory / PAGE_FILE_NAME).read_bytes()
     except FileNotFoundError:
-        return None, ""
+        return None if is_page_missing(directory) else 0, ""
     until_ms, number = (int.from_bytes(page[start : start + 8], sys.byteorder) for start in (0, 8))
     text = page[(1 + number % 2) * ERROR_MESSAGE_BYTES :].partition(b"\0")[0].decode("utf-8", "replace")
     return None if until_ms == NO_EXPIRY else until_ms, text
@@ -105,7 +116,14 @@ def read_expiries(directory: Path) -> tuple[int, list[int]]:
     return header[_EXPIRY_COUNT], [at_ms for at_ms in header[_RECENT_EXPIRIES:] if at_ms]
 
 
-def remove_page(directory: Path) -> None:
-    """Remove the page, for a host whose nodes need no lease because no other host can replace these nodes."""
-    with suppress(FileNotFoundError):
-        (directory / PAGE_FILE_NAME).unlink()
+def is_page_missing(directory: Path) -> bool:
+    """Return whether the host has no page, and so needs no lease. A dangling link is an expired lease.
+
+    Raises:
+        OSError: the directory cannot be read.
+    """
+    try:
+        (directory / PAGE_FILE_NAME).lstat()
+    except FileNotFoundError:
+        return True
+    return False

@@ -37,6 +37,8 @@ from pycluster.shared_state.lease_page import PAGE_FILE_NAME
 
 log = logging.getLogger(__name__)
 
+LEASE_PAGE_CHECK_INTERVAL_S = 1.0
+
 
 class NodeLink:
     """The outbox of one connected node, for everything except views."""
@@ -78,7 +80,8 @@ class NodeLinks:
 
     async def serve(self, frames: FrameStream, hello: NodeHello) -> None:
         """Serve a node that has sent its hello, until the connection closes."""
-        if self._runner.lease is not None and not self._runner.lease.file_exists:
+        self._restore_lease_page()
+        if self._runner.lease is not None and not self._runner.lease.is_published_in(self._runner.directory):
             # Without the lease file, the node would assume that its host needs no lease.
             log.error("the lease file %s was deleted; exiting so that a new bus recreates it", PAGE_FILE_NAME)
             self._lease_file_lost.set()
@@ -106,6 +109,25 @@ class NodeLinks:
                     del self._links[hello.node_id]
                     with self._runner.handling_events() as host:
                         host.nodes.handle_link_lost(incarnation, unix_ms=clock.unix_ms())
+
+    async def watch_lease_page(self) -> None:
+        """Recreate a deleted lease page until cancelled, because its readers report an expired lease."""
+        while self._runner.lease is not None:
+            await trio.sleep(LEASE_PAGE_CHECK_INTERVAL_S)
+            self._restore_lease_page()
+
+    def _restore_lease_page(self) -> None:
+        try:
+            if self._runner.lease is None or not self._runner.lease.restore_page():
+                return
+        except OSError as exc:
+            log.error("cannot recreate the deleted lease page; exiting so that a new bus does: %s", exc)
+            self._lease_file_lost.set()
+            return
+        log.warning("the lease page was deleted from shared memory, and has been recreated")
+        # A node maps the page when it connects.
+        for link in self._links.values():
+            link.scope.cancel()
 
     def _handle_hello(self, incarnation: Incarnation, hello: NodeHello) -> None:
         """Pass a node's hello to the state machine. Raises `HelloRefusedError` if it is rejected."""

@@ -74,12 +74,13 @@ class HostRunner:
         """Sends a message to another host. The default discards it, for a single-host cluster."""
         self.lease: SharedLease | None = None
         """Publishes the write lease to the nodes. None if no other host can change the cluster map."""
+        self.directory = state_file.path.parent
         self._state_file = state_file
         self._node_timeout_ms = node_timeout_ms
         self._send_directive = send_directive
-        self._hangs = HangLog(state_file.path.parent)
+        self._hangs = HangLog(self.directory)
         self._processes: dict[Incarnation, WatchedProcess] = {}
-        self.history = HistoryWriter(host, state_file.path.parent, self._processes)
+        self.history = HistoryWriter(host, self.directory, self._processes)
         self._unsaved: PersistentState | None = None
         self._saved_version = host.cluster_map.version
         self._send_after_save: tuple[Envelope, ...] = ()
@@ -166,7 +167,7 @@ class HostRunner:
         Either event can start a failover, which needs the last incarnation's final position. The event may
         arrive before the pidfd of that incarnation becomes readable.
         """
-        if (end := load_final_position(self._state_file.path.parent, node_id)) is not None:
+        if (end := load_final_position(self.directory, node_id)) is not None:
             self.host.nodes.restore_final_position(end)
         for incarnation, watched in self._processes.items():
             if incarnation.node_id == node_id and not watched.process.is_alive():

@@ -2,12 +2,14 @@
 
 import logging
 from datetime import UTC, datetime
+from pathlib import Path
 
 from pycluster.cluster.controller.deposed import DeposedPrimaries
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.constants import RECOVERY_ADVICE_START
-from pycluster.shared_state.lease_page import LeasePage
+from pycluster.shared_state.lease_location import restore_page
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
 
 log = logging.getLogger(__name__)
 
@@ -34,10 +36,19 @@ class SharedLease:
         self.withheld_reason = ""
         """If not empty, the nodes get no lease, and clients receive this message."""
 
-    @property
-    def file_exists(self) -> bool:
-        """Whether the lease file still exists, so that nodes can open it."""
-        return self._page.path.exists()
+    def is_published_in(self, directory: Path) -> bool:
+        """Return whether nodes that open the lease file in `directory` get this lease."""
+        return self._page.is_at(directory / PAGE_FILE_NAME)
+
+    def restore_page(self) -> bool:
+        """Recreate the page if it was deleted from shared memory. If so, return True: the nodes must map it.
+
+        Raises:
+            OSError: the page cannot be created.
+        """
+        if (restored := restore_page(self._page)) is not None:
+            self._page = restored
+        return restored is not None
 
     def update(self, host: Host, *, now_ms: int, unix_ms: int) -> None:
         """Write any changes to the page. Must be called before sending messages that depend on them."""

@@ -24,7 +24,7 @@ from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.directory.volatile_state import discard_volatile_state
+from pycluster.supervisor.directory.volatile_state import discard_volatile_state, release_lease_page
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
@@ -147,3 +147,5 @@ def witness(
     )
     if successor is not None:
         ReexecCommand(words=successor.words, search_path=successor.search_path).execute()
+    lock.release()
+    release_lease_page(directory)

@@ -43,7 +43,7 @@ from pycluster.node.replication.unix_link import LocalPeer
 from pycluster.node.spec import NodeSpec
 from pycluster.runtime.sockets.client_sockets import socket_path
 from pycluster.runtime.sockets.tcp_links import LinkTimeout
-from pycluster.shared_state.lease_page import PAGE_FILE_NAME
+from pycluster.shared_state.lease_page import PAGE_FILE_NAME, is_page_missing
 
 log = logging.getLogger(__name__)
 
@@ -298,11 +298,10 @@ class Member:
 
     def _attach_lease_file(self) -> None:
         """Attach the lease file of the newly connected bus. Raises `OSError` or `EngineError`."""
-        try:
-            descriptor = os.open(self._spec.bus_socket.with_name(PAGE_FILE_NAME), os.O_RDONLY | os.O_CLOEXEC)
-        except FileNotFoundError:
+        if is_page_missing(self._spec.bus_socket.parent):
             self._engine.set_lease_file(None)
             return
+        descriptor = os.open(self._spec.bus_socket.with_name(PAGE_FILE_NAME), os.O_RDONLY | os.O_CLOEXEC)
         try:
             self._engine.set_lease_file(descriptor)
         finally:

@@ -4,16 +4,19 @@ Such values are meaningless after a reboot, in a new container and in a copy of 
 boot ID reveals only a reboot, but in all three cases no process holds the lock on its pid record.
 """
 
-from contextlib import closing
+import logging
+from pathlib import Path
 
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.runtime.lifecycle.shutdown_marker import remove_shutdown_marker
-from pycluster.shared_state.lease_page import PAGE_FILE_NAME, LeasePage
+from pycluster.shared_state.lease_location import expire_page
 from pycluster.shared_state.restarts import RESTART_PROGRESS_FILE_NAME
 from pycluster.supervisor.directory.adoption import helper_records
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock, is_locked
 from pycluster.supervisor.errors import translate_file_errors
+
+log = logging.getLogger(__name__)
 
 _PARTIAL_SNAPSHOT_PATTERN = "nodes/*/temp-[0-9]*.rdb"
 """A node keeps such a file if any process has the ID in the file's name."""
@@ -27,8 +30,7 @@ def discard_volatile_state(directory: ClusterDirectory) -> None:
     """
     path = directory.path
     with translate_file_errors(f"cannot write to {path}"):
-        records = [directory.bus_pid_file, *helper_records(directory).values()]
-        records += path.glob(f"nodes/*/{NODE_RECORD_FILE_NAME}")
+        records = _pid_records(directory)
         if any(map(is_locked, records)):
             return
         for lock in map(FileLock, records):
@@ -40,8 +42,18 @@ def discard_volatile_state(directory: ClusterDirectory) -> None:
             (path / RESTART_PROGRESS_FILE_NAME).unlink(missing_ok=True)
         for file in path.glob(_PARTIAL_SNAPSHOT_PATTERN):
             file.unlink(missing_ok=True)
-        # The page is not deleted, because a missing page means that the host needs no lease.
-        if (path / PAGE_FILE_NAME).exists():
-            with closing(LeasePage(path / PAGE_FILE_NAME)) as page:
-                page.write(0)
-                page.set_error_message("")
+        expire_page(path)
+
+
+def release_lease_page(directory: ClusterDirectory) -> None:
+    """Free the shared memory of the lease after a stop, unless a process of this host is still running."""
+    try:
+        if not any(map(is_locked, _pid_records(directory))):
+            expire_page(directory.path)
+    except OSError as exc:
+        log.warning("cannot free the lease page: %s", exc)
+
+
+def _pid_records(directory: ClusterDirectory) -> list[Path]:
+    nodes = directory.path.glob(f"nodes/*/{NODE_RECORD_FILE_NAME}")
+    return [directory.bus_pid_file, *helper_records(directory).values(), *nodes]

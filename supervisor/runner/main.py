@@ -13,6 +13,7 @@ from pycluster.supervisor.changes.change_messages import client_credentials
 from pycluster.supervisor.changes.checks.ports import console_url
 from pycluster.supervisor.changes.launch import DirectoryClaim
 from pycluster.supervisor.configuration.settings import MAXCLIENTS_DEFAULT
+from pycluster.supervisor.directory.volatile_state import release_lease_page
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
@@ -109,6 +110,7 @@ def _serve(
         fork_server.close()
         sockets.close()
         remove_stale_sockets(directory.path)
+        release_lease_page(directory)
     if run.replacement is not None:
         run.replacement.execute(lifeline=lifeline, pid_file=own_pid_file)
     if problems:

@@ -17,6 +17,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock, is_locked, read_record
+from pycluster.supervisor.directory.volatile_state import release_lease_page
 from pycluster.supervisor.errors import NoAnswerError, NotRunningError, SupervisorError
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.hang_detection import StarvationMeter
@@ -264,4 +265,5 @@ def _stop_orphans(
     finally:
         remove_shutdown_marker(directory.path)
         remove_stale_sockets(directory.path)
+        release_lease_page(directory)
         lock.release()

@@ -103,12 +103,20 @@ async def test_nodes_require_a_lease_when_other_hosts_are_voters(spec: BusSpec) 
     # The bus has no port for other hosts, as if an old cluster.json had been restored.
     async with running_bus(spec):
         assert read_page(spec.directory)[0] is not None
-        await join(spec, 0)
+        linked, _ = await join(spec, 0)
+        # A node reconnects to map the page that replaces a deleted one.
+        page = (spec.directory / PAGE_FILE_NAME).resolve()
+        page.unlink()
+        await join(spec, 1)
+        assert page.exists()
+        while await receive(linked) is not None:
+            pass
         # Without the lease page, a node would assume a single-host cluster that needs no lease.
         (spec.directory / PAGE_FILE_NAME).unlink()
         node = await connect(spec)
         await node.send(encode(hello(1, 1, NODE_PIDS[0])))
         assert await receive(node) is None
+    page.unlink()
 
 
 @pytest.fixture
