@@ -2,7 +2,7 @@
 
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +11,7 @@ import attrs
 from pycluster.cluster.history.record import FailoverRecord, parse_record, to_json_line
 from pycluster.runtime.files import sync_directory
 from pycluster.runtime.parsing.text import split_lines
+from pycluster.runtime.reporting.line_queue import LineQueue
 
 log = logging.getLogger(__name__)
 
@@ -35,14 +36,17 @@ class HistoryFile:
 
     def append(self, line: attrs.AttrsInstance) -> bool:
         """Append one record, after rotating the file if it is full. Return whether that succeeded."""
-        text = to_json_line(line)
+        return self.append_text(to_json_line(line).encode())
+
+    def append_text(self, text: bytes) -> bool:
+        """Like `append`, for complete lines that are already encoded."""
         try:
             if not self._is_rotated and self.path.exists() and self.path.stat().st_size > HISTORY_BYTES_MAX:
                 self.path.replace(rotated_path(self.path))
             with self.path.open("a+b") as file:
                 # A power failure or a full disk may have left an incomplete line.
                 is_torn = (size := file.tell()) > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
-                file.write((f"\n{text}" if is_torn else text).encode())
+                file.write(b"\n" + text if is_torn else text)
         except OSError as exc:
             log.error("cannot write %s: %s", self.path, exc)
             return False
@@ -59,6 +63,23 @@ class HistoryFile:
             log.error("cannot fsync %s: %s", self.path, exc)
             return False
         return True
+
+
+class BackgroundHistoryFile:
+    """Appends JSON lines to a file without waiting for the disk. As in a log, a long stall drops lines."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = HistoryFile(path)
+        self._queue = LineQueue(self._write)
+
+    def append(self, line: attrs.AttrsInstance) -> None:
+        """Queue one record."""
+        self._queue.put(to_json_line(line).encode())
+
+    def _write(self, lines: Sequence[bytes], dropped_count: int) -> None:
+        if dropped_count:
+            log.warning("dropped %d lines of %s, because the disk stalled", dropped_count, self._file.path)
+        self._file.append_text(b"".join(lines))
 
 
 def read_history(path: Path, *, bytes_max: int = HISTORY_BYTES_MAX) -> list[FailoverRecord]:

@@ -89,7 +89,7 @@ class Probation:
         while True:
             try:
                 if self._is_established() or (not self._recorded and trio.current_time() >= end_s):
-                    end_probation(self._directory)
+                    await trio.to_thread.run_sync(end_probation, self._directory)
                     break
             except OSError as exc:
                 self._limited_log.warning("cannot end the new cluster's probation: %s", exc)

@@ -7,7 +7,7 @@ from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.view import Health, NodeId
 from pycluster.runtime import clock
-from pycluster.shared_state.history import HistoryFile
+from pycluster.shared_state.history import BackgroundHistoryFile
 from pycluster.shared_state.restarts import KILLED, RESTARTS_FILE_NAME, RESUMED, SPARED, HangRecord
 
 
@@ -15,7 +15,7 @@ class HangLog:
     """Appends a line to ``restarts.jsonl`` when a hung node is killed, is left running or resumes."""
 
     def __init__(self, directory: Path) -> None:
-        self._file = HistoryFile(directory / RESTARTS_FILE_NAME)
+        self._file = BackgroundHistoryFile(directory / RESTARTS_FILE_NAME)
         self._spared: dict[NodeId, Incarnation | None] = {}
 
     def record_kill(self, node_id: NodeId, cluster_map: ClusterMap, *, unix_ms: int) -> None:

@@ -45,6 +45,8 @@ COLD_START_POLL_S = 0.05
 """The polling interval after a shard starts, when there is no outage to measure and usually no write."""
 REPLICATED_DELAY_S = 0.05
 """The delay before writing another coordinator's record, which leaves the CPU to the failover."""
+WRITE_WAIT_S_MAX = 4.0
+"""How long a query waits for pending records. After that, its sender takes them from the failover log."""
 TAIL_MARGIN_BYTES = 256 * 1024
 """At startup, the bus reads the file's tail to find the records already written. This margin is added to the
 estimated size of those records.
@@ -65,6 +67,7 @@ class HistoryWriter:
         self._directory = directory
         self._processes = processes
         self._file = HistoryFile(directory / HISTORY_FILE_NAME)
+        self._write_lock = trio.Lock()
         self._exits: dict[NodeId, tuple[Incarnation, Observation]] = {}
         self._pending: dict[trio.Event, FailoverRecord] = {}
         """The unwritten records. Each key is an event that is set once its record is written."""
@@ -97,17 +100,18 @@ class HistoryWriter:
                 level = logging.WARNING if may_have_lost_writes(record) else logging.INFO
                 log.log(level, "new primary of %s", describe_failover(record))
             self._unsynced.append(record)
+            self._pending[written := trio.Event()] = record
             if record.seq:
-                self._pending[written := trio.Event()] = record
                 tasks.start_soon(self._write_later, written, each.change)
             else:
                 # The map has no failover log. Write at once, or a crash of the bus would lose the record.
-                self._file.append(record)
+                tasks.start_soon(self._write, written)
 
     async def wait_until_written(self) -> None:
-        """Wait until the file has every record that has been committed so far."""
-        for written in tuple(self._pending):
-            await written.wait()
+        """Wait until the file has every record that has been committed so far, unless the disk stalls."""
+        with trio.move_on_after(WRITE_WAIT_S_MAX):
+            for written in tuple(self._pending):
+                await written.wait()
 
     async def prepare_save(self, cluster_map: ClusterMap) -> None:
         """Fsync the history file if saving `cluster_map` would drop an unsynced record from the log."""
@@ -121,7 +125,7 @@ class HistoryWriter:
             return
         for written, record in tuple(self._pending.items()):
             if is_dropped(record):
-                self._write(written)
+                await self._write(written)
         self._unsynced = [*self._pending.values()]
         await trio.to_thread.run_sync(self._file.sync)
 
@@ -145,12 +149,17 @@ class HistoryWriter:
                 first_write_ms = await self._first_write_ms(change)
         finally:
             # Also write when the bus stops, because the map's log keeps only the latest records.
-            self._write(written, first_write_ms)
+            await self._write(written, first_write_ms)
 
-    def _write(self, written: trio.Event, first_write_ms: int | None = None) -> None:
-        if (record := self._pending.pop(written, None)) is not None:
-            self._file.append(attrs.evolve(record, first_write_ms=first_write_ms))
-            written.set()
+    async def _write(self, written: trio.Event, first_write_ms: int | None = None) -> None:
+        """Append a pending record, even if cancelled. The lock limits a stall to one thread of the pool."""
+        with trio.CancelScope(shield=True):
+            async with self._write_lock:
+                if (record := self._pending.get(written)) is not None:
+                    record = attrs.evolve(record, first_write_ms=first_write_ms)
+                    await trio.to_thread.run_sync(self._file.append, record)
+                    del self._pending[written]
+                    written.set()
 
     async def _first_write_ms(self, change: PrimaryChange) -> int | None:
         """Return the time from the start of a change to the new primary's first write, or None if there is no

@@ -4,6 +4,7 @@ node to restart from its file.
 
 import json
 import logging
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import Protocol
@@ -241,5 +242,7 @@ class ShutdownCoordinator:
                 up_to_date_offset=offset,
                 is_persisted=True,
             )
-            save_final_position(self._directory, position, is_full_stop=self.is_cluster_stopping)
+            await trio.to_thread.run_sync(
+                partial(save_final_position, self._directory, position, is_full_stop=self.is_cluster_stopping)
+            )
         await self._link.leave(CleanShutdown(offset=offset, is_persisted=is_persisted))

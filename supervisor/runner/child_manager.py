@@ -10,7 +10,7 @@ from pycluster.cluster.messages.local import NodeExited, NodeStarted
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.shared_state.history import HistoryFile
+from pycluster.shared_state.history import BackgroundHistoryFile
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME, RestartRecord
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
@@ -73,6 +73,10 @@ class ChildManager:
     _forks_count: int = 0
     _crash_diagnoser: CrashDiagnoser = attrs.field(factory=CrashDiagnoser)
     _changed: trio.Event = attrs.field(factory=trio.Event)
+    _restarts: BackgroundHistoryFile = attrs.field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._restarts = BackgroundHistoryFile(self._directory.path / RESTARTS_FILE_NAME)
 
     async def supervise(self, child: Child) -> None:
         """Keep a process running for this child until it leaves the cluster or the tree stops."""
@@ -146,8 +150,7 @@ class ChildManager:
             if child.restart_requested
             else child.crash_reason or describe_exit_status(child.exit_status)
         )
-        history = HistoryFile(self._directory.path / RESTARTS_FILE_NAME)
-        history.append(RestartRecord(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
+        self._restarts.append(RestartRecord(unix_ms=clock.unix_ms(), process=child.name, reason=reason))
 
     def _diagnose_crash(self, child: Child) -> str:
         if child.plan is None or child.restart_requested:
@@ -203,9 +206,10 @@ class ChildManager:
             await trio.to_thread.run_sync(check_state, directory, config)
             await trio.to_thread.run_sync(add_members, directory, config)
             return await self._forker.fork(bus_request(directory, config), self._sockets.descriptors())
-        if directory.config_file.exists():
+        node_directory = directory.node_directory(child.plan)
+        if directory.config_file.exists() and not node_directory.is_dir():
             # The node's directory may have been deleted. The node then resyncs from its shard.
-            directory.node_directory(child.plan).mkdir(parents=True, exist_ok=True)
+            await trio.Path(node_directory).mkdir(parents=True, exist_ok=True)
         sockets = self._sockets.descriptors(config.node_listener_ports(child.plan.plain_port))
         request = node_request(directory, config, child.plan, child.run_id)
         return await self._forker.fork(request, sockets)

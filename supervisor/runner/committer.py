@@ -162,7 +162,7 @@ class Committer:
         """Commit the pending swaps and the entries that only this host has. A failure sets `error`."""
         directory, config, error = self._tree.directory, self._tree.config, ""
         try:
-            self._record.store(self._record.value)
+            await self._record.update()
             settings = swaps_for(config, self._compression()) | without_facts(self._record.value.pending)
             self._is_committing_settings = bool(settings)
             try:
@@ -201,9 +201,9 @@ class Committer:
         skipped = [*conflicts(config, record.pending), *without_facts(record.pending)]
         swaps = {**swaps_for(config, as_entries(facts)), **record.without_pending(skipped).pending}
         since = await self.commit({**swaps, **settings})
-        if self._stated is not None:
+        if (stated := self._stated) is not None:
             cluster |= facts_among(to_change(config, swaps).given)
-            self._record.store(self._record.value.completed(self._stated, own, cluster))
+            await self._record.update(lambda current: current.completed(stated, own, cluster))
             self._stated = None
         return since
 
@@ -222,7 +222,7 @@ class Committer:
             # Otherwise this host would keep and commit the facts that the cluster lacks.
             added = (swaps.keys() & as_entries(describe_ports(config))) - config.common.keys()
             removals = swaps_for(config, dict.fromkeys(added, ""))
-            self._record.store(self._record.value.without_pending(swaps).with_pending(removals))
+            await self._record.update(lambda record: record.without_pending(swaps).with_pending(removals))
 
     async def _validate(self, config: ClusterConfig, swaps: Swaps) -> None:
         if (change := to_change(config, swaps)).given:

@@ -146,12 +146,12 @@ class Membership:
             after = after.with_ports(ports_of.ports.values())
         self._tree.open_ports(after)
         try:
-            self._tree.directory.write_config(after)
+            await self._tree.store_config(after)
             await self._request_change(AddNodesRequest(nodes=tuple(to_planned_nodes(after, plans))))
         except SupervisorError:
             self._tree.open_ports(before)
-            self._tree.directory.remove_empty_node_dirs(plans)
-            self._tree.directory.write_config(before)
+            await trio.to_thread.run_sync(self._tree.directory.remove_empty_node_dirs, plans)
+            await self._tree.store_config(before)
             raise
         self._tree.apply_config(after)
         self._tree.start_added_nodes()
@@ -178,7 +178,7 @@ class Membership:
             SupervisorError: the bus does not respond. The next supervisor resumes the removal.
         """
         leaving = _as_leaving(plans)
-        self._tree.directory.write_config(self._tree.config.with_nodes(leaving))
+        await self._tree.store_config(self._tree.config.with_nodes(leaving))
         await self._complete_removal(leaving, drops_data=drops_data)
 
     async def stop_closed_nodes(self) -> None:
@@ -245,7 +245,7 @@ class Membership:
         except RefusedError:
             restored = [attrs.evolve(plan, is_leaving=False) for plan in leaving]
             config = self._tree.config.with_nodes(restored)
-            self._tree.directory.write_config(config)
+            await self._tree.store_config(config)
             self._tree.apply_config(config)
             self._tree.start_added_nodes()
             raise
@@ -264,7 +264,7 @@ class Membership:
             # A port that has been reopened meanwhile is added again, with its new options.
             kept = {shard.plain_port for shard in cluster_map.shards} - {*closed.values()}
             config = config.without_shards(ports.intersection(config.relayed_ports) - kept)
-        self._tree.directory.write_config(config)
+        await self._tree.store_config(config)
         self._tree.apply_config(config)
         if before.ports != config.ports:
             # Close the sockets of the removed ports.

@@ -72,9 +72,9 @@ class PlanHandler:
                 raise ConflictError(HOST_CONFIG_NAME)
             if config != before and not users_in_setting_names(swaps):
                 # A full disk must not prevent revoking access.
-                directory.check_writable(config)
+                await trio.to_thread.run_sync(directory.check_writable, config)
             since, warnings = await self._commit(before, swaps)
-            self._record.record_command(request["options"], given)
+            await self._record.record_command(request["options"], given)
             if "schedule" in request:
                 self._backups.set_schedule(attrs.evolve(read_duties(directory)[0], **request["schedule"]))
             dropped = await trio.to_thread.run_sync(
@@ -105,10 +105,9 @@ class PlanHandler:
             warnings = [
                 f"warning: only this host has the change, and keeps trying to commit it: {exc.reason}"
             ]
-        record = self._record.value.without_pending(
-            [name for name, each in swaps.items() if each.value is not None]
-        )
-        self._record.store(record.with_pending(writes) if warnings else record)
+        replaced = [name for name, each in swaps.items() if each.value is not None]
+        pending = writes if warnings else {}
+        await self._record.update(lambda record: record.without_pending(replaced).with_pending(pending))
         return since, warnings
 
     async def _with_current_entries(self, config: ClusterConfig, since: int | None) -> ClusterConfig:

@@ -151,6 +151,10 @@ class ProcessTree:
                 await each.exited.wait()
         self.nodes = tuple(each for each in self.nodes if each not in leaving)
 
+    async def store_config(self, config: ClusterConfig) -> None:
+        """Write `cluster.json`. The caller must hold the change lock. Raises `SupervisorError`."""
+        await trio.to_thread.run_sync(self.directory.write_config, config)
+
     def open_ports(self, config: ClusterConfig) -> None:
         """Listen on the plain, memcached and proxy ports of this config. Raises `InputError`."""
         self._sockets.open(self.directory, config)
@@ -229,7 +233,7 @@ class ProcessTree:
         if not is_multi_host:
             # Nodes may have been signalled directly too. Mark the full shutdown, so that they do not save
             # their data for a restart.
-            create_shutdown_marker(self.directory.path)
+            await trio.to_thread.run_sync(create_shutdown_marker, self.directory.path)
         await self.follower.stop()
         if is_multi_host:
             # This precedes the drain, because drained clients reconnect at once.

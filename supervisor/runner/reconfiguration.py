@@ -60,8 +60,8 @@ class Reconfiguration:
         after = after.with_ports(each for each in wanted.ports.values() if each.plain_port not in new_shards)
         await trio.to_thread.run_sync(ensure_certificate, self._tree.directory, after)
         entries = await sync.prepare_entries(before, after)
-        self._record.record_change(before, after)
-        self._commit_config(after)
+        await self._record.record_change(before, after)
+        await self._commit_config(after)
         rejected = {name for each in self._tree.nodes for name in sync.progress_of(each).errors}
         change = partial(sync.apply_to_nodes, dropped={*stale, *entries, *rejected.intersection(retried)})
         if turn_since is not None and ack_replicas_delta(before, after) >= 0:
@@ -115,11 +115,11 @@ class Reconfiguration:
             host_id = await trio.to_thread.run_sync(own_host_id, self._tree.directory)
             await wait_for_hosts(self._tree.directory, since, timeout_s=TURN_TIMEOUT_S, before_host=host_id)
 
-    def _commit_config(self, config: ClusterConfig) -> None:
+    async def _commit_config(self, config: ClusterConfig) -> None:
         """Listen on the ports of `config`, store it, and use it from now on. Raises `SupervisorError`."""
         try:
             self._tree.open_ports(config)
-            self._tree.directory.write_config(config)
+            await self._tree.store_config(config)
         except SupervisorError:
             self._tree.open_ports(self._tree.config)
             raise

@@ -70,7 +70,7 @@ class SettingsSync:
     _tree: ProcessTree
     _progress: Mapping[ProcessIdentity, NodeProgress]
     _restart_each: Callable[[Sequence[NodePlan]], Awaitable[list[str]]]
-    _on_change: Callable[[ClusterConfig, ClusterConfig], None]
+    _on_change: Callable[[ClusterConfig, ClusterConfig], Awaitable[None]]
     _applied: trio.Event = attrs.field(factory=trio.Event)
     _is_due: trio.Event = attrs.field(factory=trio.Event)
     _to_restart: list[NodePlan] = attrs.field(factory=list)
@@ -229,8 +229,8 @@ class SettingsSync:
                 return
             start_files = partial(start_initial_files, self._tree.directory, before, after, dropped=names)
             await trio.to_thread.run_sync(start_files)
-            self._on_change(before, after)
-            await trio.to_thread.run_sync(self._tree.directory.write_config, after)
+            await self._on_change(before, after)
+            await self._tree.store_config(after)
         except BaseException:
             # Clear the version, so that restoring the old config does not revert the nodes' settings.
             self._tree.apply_config(attrs.evolve(before, common_version=None))

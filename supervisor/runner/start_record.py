@@ -1,9 +1,11 @@
 """Keeps the record of the last start current, and reports the declared users that are not in effect."""
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
 
 import attrs
+import trio
 
 from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.runtime.user_lines import DEFAULT_USER, USERS
@@ -25,17 +27,22 @@ class StartRecord:
     def __init__(self, directory: ClusterDirectory, record: LastStart, stored: LastStart) -> None:
         self._directory = directory
         self._stored = stored
+        self._lock = trio.Lock()
         self.value = record
 
-    def store(self, record: LastStart) -> None:
-        """Replace the record."""
-        if record != self._stored:
-            store_last_start(self._directory, record)
-        self.value = self._stored = record
+    async def update(self, change: Callable[[LastStart], LastStart] = lambda record: record) -> None:
+        """Store the result of `change`. Updates run one at a time, so that each sees the previous one."""
+        async with self._lock:
+            record = change(self.value)
+            if record != self._stored:
+                await trio.to_thread.run_sync(store_last_start, self._directory, record)
+            self.value = self._stored = record
 
-    def record_change(self, before: ClusterConfig, after: ClusterConfig) -> None:
+    async def record_change(self, before: ClusterConfig, after: ClusterConfig) -> None:
         """Remember replaced users and settle the pending entries, before a changed config is stored."""
-        record = self.value
+        await self.update(partial(self._after_change, before, after))
+
+    def _after_change(self, before: ClusterConfig, after: ClusterConfig, record: LastStart) -> LastStart:
         if any(before.settings.get(name) != after.settings.get(name) for name in USER_OPTIONS):
             old, new = effective_users(before.settings), effective_users(after.settings)
             users = record.users.after_change(old, new, record.users_set_by_starts(after))
@@ -44,17 +51,11 @@ class StartRecord:
             log.warning(
                 "another command has also changed %s, and its value prevails", name.removeprefix(FACT_PREFIX)
             )
-        self.store(record.settled(after, has_hosts=has_other_hosts(self._directory)))
+        return record.settled(after, has_hosts=has_other_hosts(self._directory))
 
-    def record_command(self, options: Iterable[str] | None, settings: Collection[str]) -> None:
+    async def record_command(self, options: Iterable[str] | None, settings: Collection[str]) -> None:
         """Record an `up` on the running host, and stop reporting the users that its `settings` have set."""
-        users = self.value.users
-        if USERS in settings or "aclfile" in settings:
-            users = users.without_refusals(users.refused)
-        elif "requirepass" in settings:
-            users = users.without_refusals([DEFAULT_USER])
-        names = self.value.options if options is None else tuple(options)
-        self.store(attrs.evolve(self.value, options=names, users=users))
+        await self.update(partial(_after_command, options, settings))
 
     def users_problem(self, commit_error: str) -> str:
         """Describe the changed declarations that are not in effect; empty if there are none."""
@@ -85,6 +86,15 @@ class StartRecord:
         users = effective_users(config.settings)
         outdated = [name for name in names if not is_satisfied(history.declared[name], users.get(name, ""))]
         return f"{_subject(outdated)} is outdated, so the cluster's remains in effect" if outdated else ""
+
+
+def _after_command(options: Iterable[str] | None, settings: Collection[str], record: LastStart) -> LastStart:
+    users = record.users
+    if USERS in settings or "aclfile" in settings:
+        users = users.without_refusals(users.refused)
+    elif "requirepass" in settings:
+        users = users.without_refusals([DEFAULT_USER])
+    return attrs.evolve(record, options=record.options if options is None else tuple(options), users=users)
 
 
 def _subject(names: Collection[str]) -> str:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+import trio
 from unit.supervisor.planning import TWO_HOSTS, observation
 
 from pycluster.supervisor.changes.options.start_users import join_user_notes
@@ -68,7 +69,7 @@ class Host:
         self.change(attrs.evolve(self.config, common={**self.config.common, f"user {name}": entry}))
 
     def change(self, after: ClusterConfig) -> None:
-        self.supervisor.record_change(self.config, after)
+        trio.run(self.supervisor.record_change, self.config, after)
         self.config = after
 
     def assert_users(self, *, is_refused: bool = False, **settings: str) -> None:
