@@ -59,7 +59,8 @@ class DescriptorHandler(logging.Handler):
                 poll.register(self._descriptor, select.POLLOUT)
                 poll.poll()
             else:
-                self._is_line_incomplete, rest = rest[written - 1 : written] != b"\n", rest[written:]
+                self._is_line_incomplete = rest[written - 1] != ord("\n")
+                rest = rest[written:]
 
 
 class LogFileHandler(DescriptorHandler):
