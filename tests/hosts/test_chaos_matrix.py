@@ -69,6 +69,16 @@ def test_history_is_linearizable_through_faults_at_startup(event: str) -> None:
     assert _run_matrix("--cell", str(cell)) == 1
 
 
+@pytest.mark.extended("each event lasts four node timeouts")
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("event", ["throttled-processes", "slow-replica", "slow-fsync", "stalled-disk"])
+def test_slowness_only_delays_writes(event: str) -> None:
+    cell = Cell("registers", Port.REDIS, event)
+    if skipped := exclusion(cell, probe_capabilities(single_host=False)):
+        pytest.skip(skipped.reason)
+    assert _run_matrix("--cell", str(cell)) == 1
+
+
 @pytest.mark.extended
 @pytest.mark.timeout(600)
 def test_full_ports_violate_no_invariant() -> None:
