@@ -23,6 +23,7 @@ from pycluster.bus.requests.sessions import SessionManager, reply_sender
 from pycluster.bus.requests.settings_handler import stream_settings
 from pycluster.bus.requests.view_handler import stream_view
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
+from pycluster.cluster.controller.delays import delayed_nodes
 from pycluster.cluster.controller.readiness import node_backfills, unready_replicas
 from pycluster.cluster.controller.replication_report import replication_stalls, shards_unable_to_ack
 from pycluster.cluster.controller.view_builder import unavailable_shards
@@ -300,4 +301,6 @@ class Bus:
             is_coordinator=self.runner.host.is_coordinator,
             unlinked=tuple(node_id for node_id in lives if not self._nodes.is_linked(node_id)),
             pubsub_gaps=self.pubsub.gap_count,
+            delayed=tuple(delayed_nodes(cluster_map, all_lives)),
+            state_write_ms=self.runner.host.nodes.state_write_ms,
         )

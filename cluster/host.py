@@ -6,7 +6,9 @@ call :meth:`Host.handle_state_saved`.
 """
 
 import random
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Mapping
+
+import attrs
 
 from pycluster.cluster.consensus.distribution import MapDistributor
 from pycluster.cluster.consensus.leases import LeaseGrantor, LeaseHolder
@@ -15,10 +17,12 @@ from pycluster.cluster.consensus.participant import ConsensusMessage as Agreemen
 from pycluster.cluster.consensus.participant import PaxosParticipant
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.consensus.proposer import Proposal
+from pycluster.cluster.controller.delays import StateWriteTimer
 from pycluster.cluster.controller.gossip import Gossip
 from pycluster.cluster.controller.hung_nodes import should_defer_kill
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.node_health import LocalNodeState, NodeHealth
+from pycluster.cluster.controller.progress import Activity
 from pycluster.cluster.controller.replica_move import ReplicaMove
 from pycluster.cluster.controller.replication_health import ReplicationHealth
 from pycluster.cluster.controller.reporter import HostReporter
@@ -100,6 +104,10 @@ class Host:
         )
         self._reporter = HostReporter(first_seq, self._outbox, rules, now_ms=now_ms)
         self._replication = ReplicationHealth(rules.ack_replicas)
+        self._state_write = StateWriteTimer()
+        self._event_ms = now_ms
+        self._saving_version = self._durable_version = persistent_state.acceptor_state.accepted.version
+        """The versions of the accepted map in the last save that has started, and in the state file."""
         self._expected_wake_ms: int | None = None
         self._healthy_inputs: object = None
         """The inputs of the last complete health check, if it found no fault. Valid for one node timeout."""
@@ -269,26 +277,34 @@ class Host:
 
     def handle_state_saved(self, *, now_ms: int) -> None:
         """Continue after the last step's `save` has become durable and its `then_send` has been sent."""
-        self._is_start_persisted = True
+        self._is_start_persisted, self._durable_version = True, self._saving_version
+        self._state_write.finish(now_ms=now_ms)
         for envelope in self._steps.complete_save():
             self._handle(self.host_id, envelope.message, now_ms)
         self.handle_time(now_ms=now_ms)
 
-    def check_nodes(self, responsive: Set[NodeId], *, now_ms: int, unix_ms: int) -> bool:
+    def handle_save_failed(self, *, now_ms: int) -> None:
+        """Record that the last step's `save` has failed, so that its retries do not count as a slow disk."""
+        self._state_write.finish(now_ms=now_ms)
+
+    def check_nodes(self, activities: Mapping[NodeId, Activity], *, now_ms: int, unix_ms: int) -> bool:
         """Run a health check (:meth:`NodeHealth.check`), and schedule hung nodes to be killed unless spared.
 
         Return False if the check had no effect, because all nodes are as healthy as at the previous one.
         """
+        self.nodes.update_state_write_delay(self._state_write.delay_ms(now_ms=now_ms))
         inputs = (
             self.node_state_change_count,
             self.nodes.memory_change_count,
             self.cluster_map.version,
             now_ms // self._rules.node_timeout_ms,
         )
-        if inputs == self._healthy_inputs and self.nodes.node_states.keys() <= responsive:
+        if inputs == self._healthy_inputs and all(
+            activities.get(node_id) is Activity.PROGRESS for node_id in self.nodes.node_states
+        ):
             self.nodes.record_healthy_check(now_ms=now_ms)
             return False
-        hung = self.nodes.check(responsive, now_ms=now_ms, unix_ms=unix_ms)
+        hung = self.nodes.check(activities, now_ms=now_ms, unix_ms=unix_ms)
         spared = [
             incarnation
             for incarnation in hung
@@ -307,6 +323,7 @@ class Host:
     def handle_time(self, *, now_ms: int) -> None:
         """Run all work that is due. Must also be called at :meth:`next_deadline_ms`."""
         self._compensate_for_stall(now_ms)
+        self._event_ms = now_ms
         if self._replication.needs_check(self.nodes, self.cluster_map):
             self._replication.check(self.nodes, self.cluster_map, self.node_states, now_ms=now_ms)
         if self._has_peers:
@@ -343,7 +360,11 @@ class Host:
         """Return the next step to execute, or None if there is none. At most one save is in flight at a
         time.
         """
-        return self._steps.next_step(self.persistent_state)
+        step = self._steps.next_step(self.persistent_state)
+        if step is not None and step.save is not None:
+            self._saving_version = step.save.acceptor_state.accepted.version
+            self._state_write.start(now_ms=self._event_ms)
+        return step
 
     # Helpers
 
@@ -424,9 +445,19 @@ class Host:
     def _voter_report(self, now_ms: int) -> VoterReport:
         """Return this host's voter report. It is empty for a non-voter, which receives no lease requests."""
         # Compute the report even if it is discarded: doing so records when the set of voters changed.
-        report = self._compute_voter_report(now_ms)
+        report = self._durable_voter_report(now_ms)
         is_voter = self.host_id in (*self.cluster_map.voters, *self._consensus.acceptor.state.accepted.voters)
         return report if is_voter else VoterReport()
+
+    def _durable_voter_report(self, now_ms: int) -> VoterReport:
+        """Return a report that may be used before the pending save has finished.
+
+        It names the version in the state file, because a restart would forget a later fence and renew a lease
+        that the report lists as expired.
+        """
+        report = self._compute_voter_report(now_ms)
+        is_durable = report.version <= self._durable_version
+        return report if is_durable else attrs.evolve(report, version=self._durable_version)
 
     def _compute_voter_report(self, now_ms: int) -> VoterReport:
         return self._lease_grantor.build_voter_report(
@@ -464,7 +495,7 @@ class Host:
         return [each.node_id for each in self.cluster_map.members if each.host_id == self.host_id]
 
     def _run_coordinator_duties(self, now_ms: int) -> None:
-        report = self._compute_voter_report(now_ms) if self._has_peers else None
+        report = self._durable_voter_report(now_ms) if self._has_peers else None
         self._duties.run_duties(self.cluster_map, report, now_ms=now_ms)
 
     def _deliver_loopback(self, now_ms: int) -> None:

@@ -42,7 +42,7 @@ class StepQueue:
     def __init__(self, host_id: HostId, outbox: Outbox) -> None:
         self._host_id = host_id
         self._outbox = outbox
-        self._loopback_after_save: list[Envelope] | None = None
+        self._loopback_after_save: list[Envelope] = []
         self._directives: list[NodeDirective | ExportDirective] = []
         self._to_kill: list[Incarnation] = []
 
@@ -63,8 +63,8 @@ class StepQueue:
         kill, self._to_kill = tuple(self._to_kill), []
         save: PersistentState | None = None
         then_send: tuple[Envelope, ...] = ()
-        if self._outbox.must_save and self._loopback_after_save is None:
-            after_save = self._outbox.take_after_save()
+        if self._outbox.must_save and not self._outbox.is_saving:
+            after_save = self._outbox.start_save()
             self._loopback_after_save = [each for each in after_save if each.to == self._host_id]
             then_send = tuple(each for each in after_save if each.to != self._host_id)
             save = get_state()
@@ -76,5 +76,6 @@ class StepQueue:
         """Mark the save as complete, and return the self-addressed messages that were waiting for the
         save.
         """
-        loopback, self._loopback_after_save = self._loopback_after_save or [], None
+        self._outbox.finish_save()
+        loopback, self._loopback_after_save = self._loopback_after_save, []
         return loopback

@@ -323,6 +323,7 @@ class HostRunner:
             except OSError as exc:
                 log.error("cannot write %s, retrying: %s", self._state_file.path, exc)
                 self._disk_error = f"cannot write {self._state_file.path}: {exc.strerror or exc}"
+                self.host.handle_save_failed(now_ms=clock.boottime_ms())
                 await trio.sleep(SAVE_RETRY_DELAY_MS / 1_000)
                 self._save_requested.set()
                 continue
@@ -339,9 +340,11 @@ class HostRunner:
         logged: Mapping[ShardId, str] = {}
         while True:
             await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
-            responsive = {run.node_id for run, watched in self._processes.items() if watched.is_responsive()}
+            activities = {run.node_id: watched.check_activity() for run, watched in self._processes.items()}
+            for run, watched in self._processes.items():
+                self.host.nodes.update_cpu_delay(run, watched.cpu_delay.delay_ms)
             has_effect = self.host.check_nodes(
-                responsive, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms()
+                activities, now_ms=clock.boottime_ms(), unix_ms=clock.unix_ms()
             )
             # Report only waits that span two checks, so that a normal failover is never shown as an outage.
             waits = self.host.shard_wait_reasons

@@ -4,6 +4,8 @@ from collections import deque
 
 import attrs
 
+from pycluster.cluster.controller.delays import CpuDelayMeter
+from pycluster.cluster.controller.progress import Activity, ProcessSample, ProgressMonitor
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import FinalPosition
 from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS
@@ -11,8 +13,8 @@ from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.heartbeat_page import HeartbeatPage, HeartbeatSample
 
-BACKGROUND_STEP_MS_MAX = 60_000
-"""The time after which one step of background work counts as an endless loop."""
+_STARTING = HeartbeatSample(loop_counter=0, command="", replication_offset=0)
+"""Stands in for the heartbeat of a process that has not sent its hello. It counts as idle while it runs."""
 
 
 @attrs.define
@@ -41,38 +43,37 @@ class WatchedProcess:
     page: HeartbeatPage | None = None
     is_hung: bool = False
     """Whether the process was killed for being unresponsive."""
-    _last_heartbeat: HeartbeatSample | None = attrs.field(default=None, init=False)
-    _cpu_ticks: int = attrs.field(default=0, init=False)
-    _progress_ms: int = attrs.field(default=0, init=False)
+    cpu_delay: CpuDelayMeter = attrs.field(factory=CpuDelayMeter, init=False)
+    _progress: ProgressMonitor = attrs.field(factory=ProgressMonitor, init=False)
     _offsets: OffsetHistory = attrs.field(factory=OffsetHistory, init=False)
 
-    def is_responsive(self) -> bool:
-        """Return whether the process has made progress since the last check, or is idle.
+    def check_activity(self) -> Activity:
+        """Sample the process, and return what it has done since the last check."""
+        now_ms, heartbeat = clock.boottime_ms(), self.read_heartbeat()
+        if heartbeat is not None:
+            self._offsets.record(heartbeat.replication_offset, now_ms=now_ms)
+        sample = self._sample(heartbeat or _STARTING)
+        activity = self._progress.observe(sample, now_ms=now_ms)
+        self.cpu_delay.record(is_suspended=sample.is_suspended, has_run=activity is Activity.PROGRESS)
+        if self.cpu_delay.is_window_over(now_ms=now_ms):
+            self.cpu_delay.start_window(self.process.sched_times_ms()[1], now_ms=now_ms)
+        return activity
 
-        A process in a slow command or in slow background work counts as busy, not dead, as long as its main
-        thread uses CPU time or any thread waits for disk I/O, because the main thread may wait for a file's
-        writer. Only a command may take longer than `BACKGROUND_STEP_MS_MAX`.
-        """
-        if not self.process.is_running():
-            return False
-        if self.page is None:
-            return True
-        before, self._last_heartbeat = self._last_heartbeat, self.page.read()
-        now_ms = clock.boottime_ms()
-        self._offsets.record(self._last_heartbeat.replication_offset, now_ms=now_ms)
-        if (
-            self._last_heartbeat.is_idle
-            or before is None
-            or before.loop_counter != self._last_heartbeat.loop_counter
-        ):
-            self._progress_ms = now_ms
-            return True
-        if self._last_heartbeat.command:
-            self._progress_ms = now_ms
-        elif now_ms - self._progress_ms >= BACKGROUND_STEP_MS_MAX:
-            return False
-        cpu_ticks_before, self._cpu_ticks = self._cpu_ticks, self.process.cpu_ticks()
-        return self._cpu_ticks != cpu_ticks_before or self.process.has_thread_in_disk_wait()
+    def _sample(self, heartbeat: HeartbeatSample) -> ProcessSample:
+        is_running = self.process.is_running()
+        if is_running and heartbeat.is_idle:
+            return ProcessSample(loop_counter=heartbeat.loop_counter, is_idle=True)
+        # Listing the threads is expensive, and a node that is merely busy has advanced since the last check.
+        is_stuck = is_running and self._progress.is_in_same_iteration(heartbeat.loop_counter)
+        return ProcessSample(
+            loop_counter=heartbeat.loop_counter,
+            is_idle=False,
+            is_suspended=not is_running,
+            is_in_command=bool(heartbeat.command),
+            cpu_ticks=self.process.cpu_ticks(),
+            context_switches=0 if is_running else self.process.context_switches(),
+            is_in_disk_wait=is_stuck and self.process.has_thread_in_disk_wait(),
+        )
 
     def read_heartbeat(self) -> HeartbeatSample | None:
         """Return the latest heartbeat. It remains readable after the process exits, until :meth:`close`."""

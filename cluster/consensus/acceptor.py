@@ -50,7 +50,7 @@ class Acceptor:
             # A candidate's own promise was persisted before it sent `Prepare`.
             self._outbox.send(sender, reply)
             return
-        self.state = attrs.evolve(self.state, promised=message.ballot)
+        self._update(attrs.evolve(self.state, promised=message.ballot))
         self._outbox.send_after_save(sender, reply)
 
     def handle_accept(self, sender: HostId, message: Accept, report: Callable[[], VoterReport]) -> None:
@@ -66,8 +66,10 @@ class Acceptor:
             and message.cluster_map.version < self.state.accepted.version
         )
         if not is_older:
-            self.state = AcceptorState(
-                promised=message.ballot, accepted_ballot=message.ballot, accepted=message.cluster_map
+            self._update(
+                AcceptorState(
+                    promised=message.ballot, accepted_ballot=message.ballot, accepted=message.cluster_map
+                )
             )
         reply = Accepted(ballot=message.ballot, version=message.cluster_map.version, report=report())
         self._outbox.send_after_save(sender, reply)
@@ -83,8 +85,11 @@ class Acceptor:
         """Promise this host's own ballot before `Prepare` is sent, so that a restart cannot reuse the
         ballot.
         """
-        self.state = attrs.evolve(self.state, promised=ballot)
-        self._outbox.must_save = True
+        self._update(attrs.evolve(self.state, promised=ballot))
+
+    def _update(self, state: AcceptorState) -> None:
+        if state != self.state:
+            self.state, self._outbox.must_save = state, True
 
     def _send_nack(self, sender: HostId, ballot: Ballot) -> None:
         self._outbox.send(sender, Nack(ballot=ballot, promised=self.state.promised))

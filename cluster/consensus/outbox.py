@@ -13,22 +13,41 @@ class Envelope:
     message: object
 
 
+_HeldMessages = dict[tuple[HostId, type], Envelope]
+"""Only the latest message of each type for each host, so that resends cannot pile up while a disk stalls."""
+
+
 class Outbox:
     """Collects outgoing messages, and holds back those that must not be sent before the state is durable."""
 
     def __init__(self) -> None:
         self._ready: list[Envelope] = []
-        self._after_save: list[Envelope] = []
+        self._after_next_save: _HeldMessages = {}
+        self._after_running_save: _HeldMessages | None = None
         self.must_save = False
+        """Whether the state has changed since the last save started."""
+
+    @property
+    def is_saving(self) -> bool:
+        """Whether a save is in flight."""
+        return self._after_running_save is not None
 
     def send(self, to: HostId, message: object) -> None:
         """Queue a message that can be sent immediately."""
         self._ready.append(Envelope(to=to, message=message))
 
     def send_after_save(self, to: HostId, message: object) -> None:
-        """Queue a message that may be sent only after the current state has been persisted."""
-        self.must_save = True
-        self._after_save.append(Envelope(to=to, message=message))
+        """Queue a message that may be sent only once the current state is durable.
+
+        A caller that has changed the state must set :attr:`must_save` first. The reply to a duplicate request
+        therefore costs no further save.
+        """
+        held = self._after_next_save if self.must_save else self._after_running_save
+        if held is None:
+            self.send(to, message)
+        else:
+            held.pop((to, type(message)), None)
+            held[to, type(message)] = Envelope(to=to, message=message)
 
     def take_loopback(self, host_id: HostId) -> list[Envelope]:
         """Take the messages that this host has addressed to itself, except those that wait for a save."""
@@ -42,8 +61,13 @@ class Outbox:
         ready, self._ready = self._ready, []
         return ready
 
-    def take_after_save(self) -> list[Envelope]:
+    def start_save(self) -> list[Envelope]:
         """Take the messages that wait for a save. The caller must persist the state before sending them."""
-        after_save, self._after_save = self._after_save, []
+        held, self._after_next_save, self._after_running_save = self._after_next_save, {}, {}
         self.must_save = False
-        return after_save
+        return list(held.values())
+
+    def finish_save(self) -> None:
+        """Release the messages that have begun to wait for the save after its start."""
+        held, self._after_running_save = self._after_running_save or {}, None
+        self._ready += held.values()

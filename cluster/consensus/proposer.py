@@ -8,6 +8,9 @@ quorum (phase 1). It then takes the newest accepted map that it found, recommits
   voters of the previous version.
 - An acceptor rejects ballots lower than the one that it has promised.
 - A coordinator proposes no change of its own until the map that it found is committed.
+
+No deadline limits the time of a disk write. A candidate sends heartbeats as soon as its ballot is durable, so
+the voters wait for it for as long as their own writes take.
 """
 
 import random
@@ -28,6 +31,7 @@ from pycluster.cluster.messages.peers import (
     AcceptDelta,
     Accepted,
     Ballot,
+    Heartbeat,
     Nack,
     Prepare,
     PreVote,
@@ -42,6 +46,9 @@ ELECTION_TIMEOUT_MS = 700
 """A coordinator may be replaced after this long without a heartbeat, which is nearly three heartbeat
 intervals.
 """
+
+BACKOFF_MAX_MS = 30_000
+"""The longest additional wait after a lost election."""
 
 PRE_VOTE_ROUNDS_MAX = 8
 """The number of pre-vote rounds that await replies, so that slow voters can still elect a coordinator."""
@@ -74,11 +81,16 @@ class _PreVoting:
 
 @attrs.define
 class _Preparing:
-    """The phase 1 state: a candidate collects promises, and keeps the one with the newest accepted map."""
+    """The phase 1 state: a candidate collects promises, and keeps the one with the newest accepted map.
+
+    `last_contact_ms` has the time of each acceptor's last reply. It is empty until the ballot is durable.
+    """
 
     promised_by: set[HostId]
     best: Promise | None
+    started_ms: int
     resend_ms: int
+    last_contact_ms: dict[HostId, int] = attrs.field(factory=dict)
 
 
 @attrs.define
@@ -138,6 +150,10 @@ class Coordinator:
         """The highest ballot that this host has started or has seen from a coordinator."""
         self._last_heartbeat_ms = now_ms - ELECTION_TIMEOUT_MS
         self._election_jitter_ms = 0
+        self._backoff_ms = 0
+        """Extends the election timeout after a lost election, by more than the write of the ballot took. The
+        winner is silent while it writes its own ballot, and would otherwise be preempted in turn.
+        """
 
     @property
     def is_leader(self) -> bool:
@@ -171,7 +187,7 @@ class Coordinator:
             self._abort_proposals()
         self.ballot = ballot
         self._highest_ballot_number = max(self._highest_ballot_number, ballot.number)
-        self._last_heartbeat_ms = now_ms
+        self._last_heartbeat_ms, self._backoff_ms = now_ms, 0
         return True
 
     def compensate_for_stall(self, stall_ms: int, *, now_ms: int) -> None:
@@ -179,7 +195,7 @@ class Coordinator:
         the gap.
         """
         self._last_heartbeat_ms = min(self._last_heartbeat_ms + stall_ms, now_ms)
-        if isinstance(self._state, _Leading):
+        if isinstance(self._state, _Preparing | _Leading):
             last_contact_ms = self._state.last_contact_ms
             self._state.last_contact_ms = {
                 host: min(ms + stall_ms, now_ms) for host, ms in last_contact_ms.items()
@@ -204,17 +220,16 @@ class Coordinator:
                     self._start_pre_vote(cluster_map, now_ms)
             case _Preparing() as state:
                 if now_ms >= state.resend_ms:
-                    # Keep the ballot, or promises that take longer than the resend interval would never
-                    # count. An acceptor that has promised another candidate replies with a nack.
-                    state.resend_ms = self._next_prepare_ms(now_ms)
-                    self._send_prepares(cluster_map if state.best is None else state.best.accepted, state)
+                    self._continue_phase_1(state, cluster_map, now_ms)
             case _Leading() as state:
-                if not self._has_quorum_contact(state, now_ms):
+                if not self._has_quorum_contact(state.cluster_map, state, now_ms):
                     # Check-quorum: a leader that can send but not receive would otherwise block elections
                     # forever.
                     self._step_down(now_ms)
                 elif state.proposed is not None and now_ms >= state.resend_ms:
                     self._send_accepts(state, now_ms)
+                    if not self.is_leader:
+                        self._send_heartbeats(state.proposed, cluster_map.version)
                 else:
                     self._propose_next(state, now_ms)
 
@@ -222,12 +237,7 @@ class Coordinator:
         """Return when :meth:`handle_time` must next be called, or None if no timer is pending."""
         match self._state:
             case None:
-                is_voter = self._host_id in cluster_map.voters
-                return (
-                    self._last_heartbeat_ms + ELECTION_TIMEOUT_MS + self._election_jitter_ms
-                    if is_voter
-                    else None
-                )
+                return self._election_ms if self._host_id in cluster_map.voters else None
             case _Leading() as state:
                 if state.proposed is not None:
                     return state.resend_ms
@@ -257,11 +267,18 @@ class Coordinator:
         state = self._state
         if not isinstance(state, _Preparing) or message.ballot != self.ballot:
             return
+        if not state.promised_by:
+            # The first promise arrives right after the ballot has become durable.
+            write_ms = now_ms - state.started_ms
+            self._backoff_ms = min(write_ms + self._rng.randint(0, write_ms), BACKOFF_MAX_MS)
         state.promised_by.add(sender)
+        state.last_contact_ms[sender] = now_ms
         if state.best is None or _promise_sort_key(message) > _promise_sort_key(state.best):
             state.best = message
             # This map may name voters that have not been sent a `Prepare` yet.
             self._send_prepares(message.accepted, state)
+            for voter in sorted(_joint_voters(message.accepted)):
+                state.last_contact_ms.setdefault(voter, now_ms)
         recovered = state.best.accepted
         if recovered.has_quorum(state.promised_by):
             self._state = leading = _Leading(
@@ -308,6 +325,8 @@ class Coordinator:
         it.
         """
         state = self._state
+        if isinstance(state, _Preparing) and state.best is not None:
+            state.last_contact_ms[sender] = now_ms
         if not isinstance(state, _Leading):
             return
         state.last_contact_ms[sender] = now_ms
@@ -323,13 +342,18 @@ class Coordinator:
         if ballot.host_id != self._host_id:
             self._last_heartbeat_ms = now_ms
 
-    def _has_quorum_contact(self, state: _Leading, now_ms: int) -> bool:
+    def _has_quorum_contact(self, cluster_map: ClusterMap, state: _Preparing | _Leading, now_ms: int) -> bool:
         """Whether a quorum has replied recently."""
         recent = {host for host, ms in state.last_contact_ms.items() if now_ms - ms < 2 * ELECTION_TIMEOUT_MS}
-        return state.cluster_map.has_quorum(recent | {self._host_id})
+        return cluster_map.has_quorum(recent | {self._host_id})
+
+    @property
+    def _election_ms(self) -> int:
+        """When this host starts an election, unless it receives a heartbeat before."""
+        return self._last_heartbeat_ms + ELECTION_TIMEOUT_MS + self._election_jitter_ms + self._backoff_ms
 
     def _election_timed_out(self, now_ms: int) -> bool:
-        return now_ms - self._last_heartbeat_ms >= ELECTION_TIMEOUT_MS + self._election_jitter_ms
+        return now_ms >= self._election_ms
 
     def _start_pre_vote(self, cluster_map: ClusterMap, now_ms: int) -> None:
         self._pre_vote_round += 1
@@ -350,12 +374,28 @@ class Coordinator:
         self.ballot = Ballot(number=self._highest_ballot_number, host_id=self._host_id)
         self._acceptor.promise_own_ballot(self.ballot)
         self._state = state = _Preparing(
-            promised_by=set(), best=None, resend_ms=self._next_prepare_ms(now_ms)
+            promised_by=set(), best=None, started_ms=now_ms, resend_ms=now_ms + RESEND_INTERVAL_MS
         )
         self._send_prepares(cluster_map, state)
 
-    def _next_prepare_ms(self, now_ms: int) -> int:
-        return now_ms + RESEND_INTERVAL_MS + self._rng.randrange(2 * RESEND_INTERVAL_MS)
+    def _continue_phase_1(self, state: _Preparing, cluster_map: ClusterMap, now_ms: int) -> None:
+        """Resend `Prepare` with the same ballot, or slow promises would never count. An acceptor that has
+        promised another candidate replies with a nack.
+        """
+        state.resend_ms = now_ms + RESEND_INTERVAL_MS
+        if state.best is None:
+            # No heartbeats yet: a candidate whose disk has stalled must not delay the other voters.
+            self._send_prepares(cluster_map, state)
+        elif self._has_quorum_contact(state.best.accepted, state, now_ms):
+            self._send_prepares(state.best.accepted, state)
+            self._send_heartbeats(state.best.accepted, cluster_map.version)
+        else:
+            self._step_down(now_ms)
+
+    def _send_heartbeats(self, found: ClusterMap, committed_version: int) -> None:
+        """Send a candidate's heartbeats. Unlike the replies to its requests, their replies need no disk."""
+        for voter in sorted(_joint_voters(found) - {self._host_id}):
+            self._outbox.send(voter, Heartbeat(ballot=self.ballot, version=committed_version))
 
     def _send_prepares(self, cluster_map: ClusterMap, state: _Preparing) -> None:
         for voter in sorted(_joint_voters(cluster_map) - state.promised_by):

@@ -59,7 +59,7 @@ class Candidates:
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
         # On a tie, prefer the previous primary's node, then a node whose data is exact, one that has loaded
-        # its data, one whose search indexes are complete, and then one with newer settings.
+        # its data, one whose search indexes are complete, one with newer settings, and then a fast disk.
         candidates = sorted(
             pool,
             key=lambda each: (
@@ -68,6 +68,7 @@ class Candidates:
                 self.reported[each].is_syncing,
                 self.reported[each].backfill is not None,
                 -(self.reported[each].settings_version or 0),
+                self.reported[each].delays.is_disk_slow,
                 each,
             ),
         )

@@ -196,6 +196,7 @@ class Gossip:
                 backfill=node_state.backfill,
                 write_error=node_state.write_error,
                 settings_version=node_state.settings_version,
+                delays=node_state.delays,
             )
             known = self._own.nodes.get(node_state.node_id)
             if known is None or attrs.evolve(known, seq=seq) != update:

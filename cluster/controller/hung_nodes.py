@@ -48,9 +48,9 @@ def should_defer_kill(
     if shard is None or shard.primary is None or rules.fsync_always:
         return False
     if node_state.incarnation == shard.primary:
-        is_within_limit = node_state.unresponsive_ms < PRIMARY_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
+        is_within_limit = node_state.hung_ms < PRIMARY_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
         return is_within_limit and _is_primary_needed(node_state, shard, node_states, rules)
-    is_within_limit = node_state.unresponsive_ms < REPLICA_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
+    is_within_limit = node_state.hung_ms < REPLICA_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms
     return (
         is_within_limit
         and node_state.incarnation in shard.in_sync_set

@@ -1,20 +1,22 @@
 """The failure detector for the nodes of one host. Only that host's bus is involved.
 
 A process exit is detected through its pidfd and is final. A hang is detected through heartbeats in shared
-memory, which cost the nodes nothing. A node without a heartbeat for the node timeout becomes PFAIL, and its
-process is killed so that it cannot resume after another node has been promoted. The kill is deferred while
-the node may hold the only current data; see :func:`is_spared`.
+memory, which cost the nodes nothing. A node that makes no progress for the node timeout, as `progress.py`
+defines it, becomes PFAIL. Its process is killed so that it cannot resume after another node has been
+promoted. The kill is deferred while the node may hold the only current data; see `hung_nodes.py`.
 
 The timeout counts only while the bus itself is running, so a stalled bus does not blame healthy nodes.
 """
 
 from collections import deque
-from collections.abc import Collection, Container, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 import attrs
 
+from pycluster.cluster.controller.progress import Activity
 from pycluster.cluster.map.cluster_map import Incarnation, RunId
 from pycluster.cluster.messages.backfills import Backfill
+from pycluster.cluster.messages.delays import NO_DELAYS, STALL_ERROR, Delays, round_delay
 from pycluster.cluster.messages.incarnations import (
     CleanShutdown,
     FinalPosition,
@@ -50,7 +52,11 @@ class LocalNodeState:
     Attributes:
         has_started: This bus has seen a process of the node start.
         host, port: The address for clients. The port is 0 until the node has reported it.
-        unresponsive_ms: How long the node has been observed without a heartbeat.
+        data: The replication state that the node reported as `reported_data`, completed with `delays`.
+        delays: The delays that the node has reported, and those that the bus has measured.
+        unresponsive_ms: How long the node has been observed without progress or without a connection.
+        hung_ms: How long the node has been observed without progress.
+        disk_wait_ms: How long the node's event loop has been observed waiting for the disk.
         empty_ms: How long the node has been observed without a copy of its shard's data.
         is_empty: `empty_ms` has reached the node timeout. A quick first sync therefore changes no view.
         is_spared: The node is hung, but is not killed yet because it may hold the only current data.
@@ -72,7 +78,12 @@ class LocalNodeState:
     status: NodeStats | None = None
     memory: NodeMemory | None = None
     data: ReplicationState | None = None
+    reported_data: ReplicationState | None = None
+    delays: Delays = NO_DELAYS
     unresponsive_ms: int = 0
+    hung_ms: int = 0
+    disk_wait_ms: int = 0
+    cpu_delay_ms: int = 0
     empty_ms: int = 0
     is_empty: bool = False
     is_spared: bool = False
@@ -92,7 +103,7 @@ class LocalNodeState:
     @property
     def is_unresponsive(self) -> bool:
         """Whether the last health check found no heartbeat."""
-        return self.unresponsive_ms > 0
+        return self.unresponsive_ms > 0 or self.disk_wait_ms > 0
 
     @property
     def is_loading(self) -> bool:
@@ -176,6 +187,8 @@ class NodeHealth:
         self.change_count = 0
         """Incremented on every change that may have to be reported to other hosts."""
         self.memory_change_count = 0
+        self.state_write_ms = 0
+        """`Delays.state_write_ms` of this host."""
 
     def set_members(self, nodes: Collection[NodeId]) -> None:
         """Set which nodes are the members on this host."""
@@ -247,25 +260,46 @@ class NodeHealth:
             node_state.exited_run_ids.append(incarnation.run_id)
             self.change_count += 1
         if node_state.run_id in (None, incarnation.run_id):
-            node_state.run_id, node_state.pid, node_state.status, node_state.data = None, None, None, None
+            node_state.run_id, node_state.pid, node_state.status = None, None, None
+            self._reset_process_state(node_state)
             self._set_health(node_state, Health.FAIL, LinkState.DISCONNECTED, unix_ms)
 
     def handle_link_lost(self, incarnation: Incarnation, *, unix_ms: int) -> None:
         """Record that an incarnation's connection to the bus was lost. Its process may still be alive."""
         node_state = self.node_states.get(incarnation.node_id)
         if node_state is not None and node_state.run_id == incarnation.run_id:
-            node_state.data = None
+            node_state.reported_data = None
+            self._merge_delays(node_state)
             self._set_health(node_state, node_state.health, LinkState.DISCONNECTED, unix_ms)
 
     def update_replication_state(self, incarnation: Incarnation, data: ReplicationState) -> None:
         """Record the replication state that a connected incarnation reports."""
         node_state = self.node_states.get(incarnation.node_id)
-        if node_state is not None and node_state.run_id == incarnation.run_id and node_state.data != data:
-            node_state.data = data
+        if (
+            node_state is not None
+            and node_state.run_id == incarnation.run_id
+            and node_state.reported_data != data
+        ):
+            node_state.reported_data = data
             # Keep the replication id separately: the connection closes, which clears `data`, before the exit
             # is detected.
             node_state.replication_id = data.replication_id or node_state.replication_id
-            self.change_count += 1
+            self._merge_delays(node_state)
+
+    def update_cpu_delay(self, incarnation: Incarnation, delay_ms: int) -> None:
+        """Record an incarnation's `Delays.cpu_delay_ms`."""
+        node_state = self.node_states.get(incarnation.node_id)
+        is_current = node_state is not None and node_state.run_id == incarnation.run_id
+        if node_state is not None and is_current and node_state.cpu_delay_ms != delay_ms:
+            node_state.cpu_delay_ms = delay_ms
+            self._merge_delays(node_state)
+
+    def update_state_write_delay(self, delay_ms: int) -> None:
+        """Record this host's `Delays.state_write_ms`."""
+        if self.state_write_ms != delay_ms:
+            self.state_write_ms = delay_ms
+            for node_state in self.node_states.values():
+                self._merge_delays(node_state)
 
     def update_stats(self, node_id: NodeId, stats: NodeStats) -> None:
         """Record a node's stats. A node that has left the cluster keeps reporting until its process exits."""
@@ -299,11 +333,11 @@ class NodeHealth:
             node_state.final_positions.append(end)
             self.change_count += 1
 
-    def check(self, responsive: Container[NodeId], *, now_ms: int, unix_ms: int) -> list[Incarnation]:
+    def check(self, activities: Mapping[NodeId, Activity], *, now_ms: int, unix_ms: int) -> list[Incarnation]:
         """Run one health check on all nodes. Must be called ten times per node timeout.
 
         Args:
-            responsive: The nodes whose processes are making progress or are idle.
+            activities: What each node's process has done since the last check. The default is nothing.
             now_ms: The monotonic time.
             unix_ms: The wall-clock time, for display only.
 
@@ -322,20 +356,13 @@ class NodeHealth:
                 self.change_count += 1
             if node_state.health is Health.FAIL:
                 continue
-            is_responsive = node_state.node_id in responsive
-            is_healthy = is_responsive and node_state.link is LinkState.CONNECTED
-            if is_healthy != (node_state.unresponsive_ms == 0):
-                self.change_count += 1
-            if is_healthy:
-                node_state.unresponsive_ms = 0
-                if node_state.health is Health.PFAIL:
-                    self._set_health(node_state, Health.ONLINE, node_state.link, unix_ms)
-                continue
-            node_state.unresponsive_ms += elapsed_ms
+            self._record_activity(node_state, activities.get(node_state.node_id, Activity.NONE), elapsed_ms)
             if node_state.unresponsive_ms >= self._node_timeout_ms:
                 self._set_health(node_state, Health.PFAIL, node_state.link, unix_ms)
-                if node_state.incarnation is not None and not is_responsive:
-                    hung.append(node_state.incarnation)
+            elif not node_state.unresponsive_ms and node_state.health is Health.PFAIL:
+                self._set_health(node_state, Health.ONLINE, node_state.link, unix_ms)
+            if node_state.hung_ms >= self._node_timeout_ms and node_state.incarnation is not None:
+                hung.append(node_state.incarnation)
         return hung
 
     @property
@@ -401,20 +428,45 @@ class NodeHealth:
             if node_state.run_id is not None:
                 # The new process was able to bind the port, so the previous incarnation has exited.
                 node_state.exited_run_ids.append(node_state.run_id)
-            node_state.status, node_state.data, node_state.clean_shutdown, node_state.replication_id = (
-                None,
-                None,
-                None,
-                "",
-            )
+            node_state.status, node_state.clean_shutdown, node_state.replication_id = None, None, ""
             node_state.is_spared, node_state.memory = False, None
+            self._reset_process_state(node_state)
             self.change_count += 1
-        node_state.run_id, node_state.pid, node_state.unresponsive_ms, node_state.has_started = (
-            run_id,
-            pid,
-            0,
-            True,
+        node_state.run_id, node_state.pid, node_state.has_started = run_id, pid, True
+        node_state.unresponsive_ms = node_state.hung_ms = 0
+
+    def _reset_process_state(self, node_state: LocalNodeState) -> None:
+        node_state.reported_data, node_state.disk_wait_ms, node_state.cpu_delay_ms = None, 0, 0
+        self._merge_delays(node_state)
+
+    def _record_activity(self, node_state: LocalNodeState, activity: Activity, elapsed_ms: int) -> None:
+        was_unresponsive = node_state.is_unresponsive
+        is_reachable = activity is not Activity.NONE and node_state.link is LinkState.CONNECTED
+        node_state.unresponsive_ms = 0 if is_reachable else node_state.unresponsive_ms + elapsed_ms
+        node_state.hung_ms = node_state.hung_ms + elapsed_ms if activity is Activity.NONE else 0
+        disk_wait_ms = node_state.disk_wait_ms + elapsed_ms if activity is Activity.DISK_WAIT else 0
+        if node_state.disk_wait_ms != disk_wait_ms:
+            node_state.disk_wait_ms = disk_wait_ms
+            self._merge_delays(node_state)
+        if node_state.is_unresponsive != was_unresponsive:
+            self.change_count += 1
+
+    def _merge_delays(self, node_state: LocalNodeState) -> None:
+        """Add the bus's measurements to the node's report. A stall of a node timeout is a write error."""
+        data = node_state.reported_data
+        reported = NO_DELAYS if data is None else data.delays
+        delays = Delays(
+            write_stall_ms=max(reported.write_stall_ms, round_delay(node_state.disk_wait_ms)),
+            disk_latency_ms=reported.disk_latency_ms,
+            state_write_ms=self.state_write_ms,
+            cpu_delay_ms=node_state.cpu_delay_ms,
         )
+        if data is not None and delays != NO_DELAYS:
+            stall_error = STALL_ERROR if delays.write_stall_ms >= self._node_timeout_ms else ""
+            data = attrs.evolve(data, delays=delays, write_error=data.write_error or stall_error)
+        if (node_state.data, node_state.delays) != (data, delays):
+            node_state.data, node_state.delays = data, delays
+            self.change_count += 1
 
     def _set_health(self, node_state: LocalNodeState, health: Health, link: LinkState, unix_ms: int) -> None:
         if (node_state.health, node_state.link) != (health, link):

@@ -10,7 +10,8 @@ from typing import Protocol
 from pycluster.cluster.controller.replication_health import NodeStates
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.backfills import Backfill, NodeBackfill
-from pycluster.cluster.messages.incarnations import IncarnationReport
+from pycluster.cluster.messages.delays import STALL_ERROR
+from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.readiness import Obstacle, UnreadyReplica
 from pycluster.cluster.view import Health, NodeId
 
@@ -38,6 +39,17 @@ def promotion_obstacle(replica: Readiness | None, primary: Readiness | None) -> 
     if replica.settings_version is not None and replica.settings_version < needed_version:
         return Obstacle.OUTDATED_SETTINGS
     return None
+
+
+def is_disk_too_slow(replica: ReplicationState | None, primary: ReplicationState | None) -> bool:
+    """Whether a replica's slow disk rules out an automatic switchover to it.
+
+    A slow disk is still better than one that fails, and no worse than another slow disk. It is no remedy for
+    a stall, because the two nodes may share the disk.
+    """
+    if replica is None or primary is None or not replica.delays.is_disk_slow:
+        return False
+    return primary.write_error == STALL_ERROR if primary.write_error else not primary.delays.is_disk_slow
 
 
 def awaited_backfill(

@@ -262,8 +262,9 @@ class ShardController:
         if self.switchover is None and self.write_errors.is_switchover_due(
             shard, members, incarnations, now_ms=now_ms
         ):
+            switchover = self.begin_switchover(shard, None, is_forced=False, now_ms=now_ms)
             # Writes are failing, which is worse than searches that fail until a backfill has ended.
-            self.begin_switchover(shard, None, is_forced=False, now_ms=now_ms).needs_indexes = False
+            switchover.needs_indexes, switchover.avoids_slow_disks = False, True
         if self.switchover is not None:
             return self.switchover.decide(shard, members, incarnations, now_ms=now_ms)
         if _has_fenced_nodes(shard, cluster_map, incarnations):

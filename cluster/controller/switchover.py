@@ -15,7 +15,7 @@ import attrs
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.failover_waits import PAUSE_WAIT
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.readiness import promotion_obstacle
+from pycluster.cluster.controller.readiness import is_disk_too_slow, promotion_obstacle
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
@@ -48,6 +48,7 @@ class SwitchoverOutcome(enum.Enum):
     INDEXING_STALLED = Obstacle.INDEXING_STALLED.value
     OUTDATED_SETTINGS = Obstacle.OUTDATED_SETTINGS.value
     REFUSES_WRITES = Obstacle.REFUSES_WRITES.value
+    SLOW_DISK = "the replica's disk is slow"
     REPLICA_DIFFERS = "the replica's data differs from the primary's; try again after its full sync"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
@@ -65,6 +66,8 @@ class Switchover:
         is_forced: If the primary is down, promote the best available replica even if that loses data.
         needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index or the
             settings of the primary. Otherwise such a replica is only the last choice.
+        avoids_slow_disks: Fail instead of promoting a replica whose disk is too slow (`is_disk_too_slow`).
+            Otherwise such a replica is only the last choice.
     """
 
     old_primary: Incarnation | None
@@ -72,6 +75,7 @@ class Switchover:
     deadline_ms: int
     is_forced: bool = False
     needs_indexes: bool = True
+    avoids_slow_disks: bool = False
     outcome: SwitchoverOutcome | None = None
 
     _candidates: frozenset[Incarnation] | None = attrs.field(default=None, init=False)
@@ -122,7 +126,8 @@ class Switchover:
         # When a replica reports its offset, it also reports again whether it is ready and has the same keys.
         equal = [each for each in candidates if not _differs(each, shard.entry_version)]
         replicas = self._best_prepared(equal, primary_report)
-        if not replicas or now_ms >= self.deadline_ms:
+        # A promotion that only awaits its commit does not time out: naming the old primary takes as long.
+        if not replicas or (now_ms >= self.deadline_ms and not _caught_up(replicas, shard, primary_report)):
             if replicas:
                 self.outcome = SwitchoverOutcome.TIMED_OUT
             elif equal:
@@ -137,12 +142,10 @@ class Switchover:
             directive = NodeDirective(incarnation=primary, pause_version=shard.entry_version)
             return Decision(directives=(directive,), wake_ms=self.deadline_ms, waits_for=PAUSE_WAIT)
         offset = primary_report.data.offset
-        caught_up = [
-            report.incarnation
-            for report in replicas
-            if _has_reached_offset(report, shard.entry_version, offset)
-        ]
-        preferred = _remote_or_all(replicas, shard, members)
+        caught_up = _caught_up(replicas, shard, primary_report)
+        preferred = _remote_or_all(_with_fast_disks(replicas) or replicas, shard, members)
+        if now_ms >= self.deadline_ms:
+            preferred = set(caught_up)
         if (best := next((each for each in caught_up if each in preferred), None)) is not None:
             in_sync = (primary, *(each for each in caught_up if each != best))
             offsets = {report.incarnation.node_id: report.data.offset for report in replicas if report.data}
@@ -163,6 +166,8 @@ class Switchover:
         self, replicas: list[IncarnationReport], primary: IncarnationReport
     ) -> list[IncarnationReport]:
         """Return the replicas that are ready or, if that is allowed, those that at least accept writes."""
+        if self.avoids_slow_disks:
+            replicas = [each for each in replicas if not is_disk_too_slow(each.data, primary.data)]
         # A replica that refuses writes is ready only if the primary refuses them too.
         replicas = [each for each in replicas if not (each.data and each.data.write_error)] or replicas
         obstacles = [(each, promotion_obstacle(each.data, primary.data)) for each in replicas]
@@ -201,6 +206,10 @@ class Switchover:
         return replica.data is None or not replica.data.no_failover
 
 
+def _with_fast_disks(replicas: Sequence[IncarnationReport]) -> list[IncarnationReport]:
+    return [each for each in replicas if not (each.data and each.data.delays.is_disk_slow)]
+
+
 def _remote_or_all(
     replicas: Sequence[IncarnationReport], shard: ShardRecord, members: Sequence[MemberRecord]
 ) -> set[Incarnation]:
@@ -217,7 +226,8 @@ def _unprepared_outcome(
 ) -> SwitchoverOutcome:
     """Return the obstacle that is most likely to end soon."""
     obstacles = {promotion_obstacle(each.data, primary.data) for each in replicas}
-    return next(SwitchoverOutcome(each.value) for each in Obstacle if each in obstacles)
+    outcomes = (SwitchoverOutcome(each.value) for each in Obstacle if each in obstacles)
+    return next(outcomes, SwitchoverOutcome.SLOW_DISK)
 
 
 def _differs(report: IncarnationReport, fence_version: int) -> bool:
@@ -225,6 +235,16 @@ def _differs(report: IncarnationReport, fence_version: int) -> bool:
     return (
         report.data is not None and report.data.fence_version == fence_version and report.data.needs_full_sync
     )
+
+
+def _caught_up(
+    replicas: Sequence[IncarnationReport], shard: ShardRecord, primary: IncarnationReport
+) -> list[Incarnation]:
+    """Return the replicas that have reached the primary's offset. Empty until the primary has paused."""
+    if primary.data is None or primary.data.pause_version != shard.entry_version:
+        return []
+    offset = primary.data.offset
+    return [each.incarnation for each in replicas if _has_reached_offset(each, shard.entry_version, offset)]
 
 
 def _has_reached_offset(report: IncarnationReport, fence_version: int, offset: int) -> bool:

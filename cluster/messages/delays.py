@@ -9,6 +9,8 @@ DELAY_STEP_MS = 500
 """The resolution of reported disk delays. Shorter delays are reported as 0."""
 SLOW_DISK_MS = 1_000
 """A node whose disk takes this long is a poor candidate for promotion."""
+STALL_ERROR = "its writes are waiting for the disk"
+"""The `write_error` of a node whose writes have stalled for a node timeout."""
 
 
 @attrs.frozen(kw_only=True)

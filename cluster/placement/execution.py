@@ -44,7 +44,10 @@ def start_step(
     """Start a step. `version` is that of the cluster map for which it was chosen."""
     match step:
         case Promote(shard, node):
-            return RunningStep(step, controller.begin_switchover(shard.shard_id, node.node_id, now_ms=now_ms))
+            switchover = controller.begin_switchover(shard.shard_id, node.node_id, now_ms=now_ms)
+            # Balancing would otherwise return a primary to the stalled disk that it has just left.
+            switchover.avoids_slow_disks = True
+            return RunningStep(step, switchover)
         case Release(shard, node):
             shard_id = None if shard.plain_port else spare_shard_id(node.node_id, version)
             return RunningStep(step, controller.begin_replica_move(node.node_id, shard_id, now_ms=now_ms))

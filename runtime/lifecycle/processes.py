@@ -134,6 +134,15 @@ class ProcessIdentity:
         fields = _stat_fields(f"{self.pid}/task/{self.pid}")
         return int(fields[11]) + int(fields[12]) if fields else 0
 
+    def context_switches(self) -> int:
+        """Return how often the main thread has blocked or been suspended, or 0 if the process is gone."""
+        try:
+            status = Path(f"/proc/{self.pid}/status").read_bytes()
+        except (FileNotFoundError, ProcessLookupError):
+            return 0
+        fields = status.partition(b"\nvoluntary_ctxt_switches:")[2].split()
+        return int(fields[0]) if fields else 0
+
     async def wait_for_exit(self) -> None:
         """Wait for the process to exit. It does not have to be a child."""
         # Imported lazily: the CLI imports this module and does not need trio.

@@ -6,17 +6,21 @@ import random
 from collections.abc import Callable, Iterable
 
 from simulation.host_faults import HostFaults
+from simulation.hosts import FAST_DISK_MS
+from simulation.latency_faults import LatencyFaults
 from simulation.node_faults import NodeFaults
 from simulation.operator_actions import OperatorActions
 from simulation.world import World
 
 FAULT_KINDS = frozenset(
     name
-    for source in (NodeFaults, HostFaults, OperatorActions)
+    for source in (NodeFaults, HostFaults, LatencyFaults, OperatorActions)
     for name in vars(source)
     if not name.startswith("_")
 )
 """The fault names that `--only` accepts."""
+LATENCY_FAULTS = tuple(name for name in vars(LatencyFaults) if not name.startswith("_"))
+"""The faults that occur only if `--only` names them. They last long, and would crowd out the other faults."""
 
 
 class FaultInjector:
@@ -25,6 +29,7 @@ class FaultInjector:
     def __init__(self, world: World, only: tuple[str, ...] = ()) -> None:
         self.world = world
         self._nodes, hosts, operator = NodeFaults(world), HostFaults(world), OperatorActions(world)
+        self._latency = LatencyFaults(world)
         self._kinds: list[Callable[[random.Random], str]] = [
             self._nodes.kill_node,
             self._nodes.kill_node,
@@ -59,7 +64,7 @@ class FaultInjector:
                 hosts.restore_host,
             ]
         if only:
-            sources = (self._nodes, hosts, operator)
+            sources = (self._nodes, hosts, self._latency, operator)
             self._kinds = [
                 getattr(source, name) for name in only for source in sources if hasattr(source, name)
             ]
@@ -79,13 +84,15 @@ class FaultInjector:
         world.network.blocked.clear()
         world.network.loss_rate = world.network.duplicate_rate = 0.0
         world.network.delay_ms = 1.0
+        self._latency.throttle.stop_all()
         for host in world.hosts.values():
-            host.disk_ms, host.is_disk_full, host.is_stopped = 3.0, False, False
+            host.disk_ms, host.is_disk_full, host.is_stopped = FAST_DISK_MS, False, False
+            host.writes_wait_for_disk = False
             if host.core is None:
                 host.start()
             host.run_core()
         for process in world.live_processes():
-            process.is_stopped = process.is_slow = process.rejects_writes = False
+            process.is_stopped = process.is_in_disk_wait = process.is_slow = process.rejects_writes = False
             process.flap_interval_ms = 0.0
         self._nodes.data.reset_speed(list(world.members))
         for node_id in tuple(world.members):

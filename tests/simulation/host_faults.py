@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 
 from simulation.data_faults import Backups
-from simulation.hosts import SimulatedHost
+from simulation.hosts import FAST_DISK_MS, SimulatedHost
 from simulation.temporary_faults import FAULT_DURATION_MAX_MS, TemporaryFaults
 from simulation.world import World
 
@@ -92,7 +92,7 @@ class HostFaults(TemporaryFaults):
         host.disk_ms = 400.0
 
         def undo() -> None:
-            host.disk_ms = 3.0
+            host.disk_ms = FAST_DISK_MS
 
         self.undo_later(rng, undo, FAULT_DURATION_MAX_MS)
         return f"slow disk of {host.host_id[-2:]}"

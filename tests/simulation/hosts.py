@@ -6,12 +6,14 @@ from typing import TYPE_CHECKING
 
 import attrs
 from simulation.processes import SimulatedNode
+from simulation.slot_writers import InvariantViolationError
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.consensus.outbox import Envelope
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.controller.deposed import DeposedPrimaries
 from pycluster.cluster.controller.node_health import CHECKS_PER_TIMEOUT, HelloRefusedError
+from pycluster.cluster.controller.progress import ProgressMonitor
 from pycluster.cluster.history.record import FailoverRecord, Observation
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
     from simulation.world import World
 
 NODE_CAPACITY_BYTES = 1 << 30
+FAST_DISK_MS = 3.0
+DISK_POLL_MS = 200
 
 
 @attrs.define(eq=False)
@@ -32,7 +36,8 @@ class SimulatedHost:
 
     `lease_unsafe_until` is set after the clock was suspended: until then, the host's nodes may rely on an
     expired lease. `impaired_at` is the last time at which :attr:`is_impaired` was true. `history` is the
-    history file, and `changes` has the promotions that this host has committed.
+    history file, and `changes` has the promotions that this host has committed. With
+    `writes_wait_for_disk`, each client write delays the next one by `disk_ms`, as under `appendfsync always`.
     """
 
     world: "World"
@@ -45,7 +50,8 @@ class SimulatedHost:
     lease_unsafe_until: float = 0.0
     impaired_at: float = float("-inf")
     started_at: float = 0.0
-    disk_ms: float = 3.0
+    disk_ms: float = FAST_DISK_MS
+    writes_wait_for_disk: bool = False
     is_disk_full: bool = False
     is_stopped: bool = False
     is_destroyed: bool = False
@@ -53,6 +59,7 @@ class SimulatedHost:
     history: list[FailoverRecord] = attrs.field(factory=list)
     changes: list[PrimaryChange] = attrs.field(factory=list)
     _deposed: DeposedPrimaries = attrs.field(factory=DeposedPrimaries)
+    _monitors: dict[Incarnation, ProgressMonitor] = attrs.field(factory=dict)
     _wake_at: float = float("inf")
 
     @property
@@ -101,7 +108,7 @@ class SimulatedHost:
             return
         self.started_at = self.world.timeline.now
         rng = random.Random(self.world.rng.random())
-        self._deposed = DeposedPrimaries()
+        self._deposed, self._monitors = DeposedPrimaries(), {}
         self.core = Host(self.disk, attrs.evolve(self.world.rules, zone=self.zone), rng, now_ms=self.now_ms)
         self.core.failovers.observe = lambda _change: Observation(unix_ms=int(self.world.timeline.now))
         self.core.failovers.skip_written(self.history)
@@ -229,13 +236,20 @@ class SimulatedHost:
         for incarnation in step.kill:
             self.kill_hung(incarnation)
         if step.save is not None:
-            self.world.timeline.after(self.disk_ms, partial(self._finish_save, core, step))
+            finish = partial(self._finish_save, core, step, self.world.timeline.now)
+            self.world.timeline.after(min(self.disk_ms, DISK_POLL_MS), finish)
 
     def _send(self, envelope: Envelope) -> None:
         self.world.send(self, envelope.to, envelope.message)
 
     def kill_hung(self, incarnation: Incarnation) -> None:
-        """Kill a hung process, so that it cannot resume after it has been replaced."""
+        """Kill a hung process, so that it cannot resume after it has been replaced. Checks S12."""
+        process = self.world.process(incarnation)
+        if process is not None and process.is_alive:
+            # The host's clock may run 2% fast.
+            has_run = self.world.timeline.now - process.resumed_at < 0.97 * self.world.rules.node_timeout_ms
+            if has_run or not process.is_stopped:
+                raise InvariantViolationError(f"S12: {incarnation.run_id[-3:]} was killed for being slow")
         self.world.kill(incarnation)
 
     def _deliver(self, directive: NodeDirective | ExportDirective) -> None:
@@ -245,11 +259,16 @@ class SimulatedHost:
             self.deliver_state(process)
             self.run_core()
 
-    def _finish_save(self, core: Host, step: Step) -> None:
+    def _finish_save(self, core: Host, step: Step, started_at: float) -> None:
         if self.core is not core or step.save is None:
             return
-        if self.is_disk_full or self.is_stopped:
-            self.world.timeline.after(200, partial(self._finish_save, core, step))
+        # Polling lets a write in flight finish as soon as the disk is fast again.
+        remaining_ms = started_at + self.disk_ms - self.world.timeline.now
+        if self.is_disk_full:
+            core.handle_save_failed(now_ms=self.now_ms)
+        if self.is_disk_full or self.is_stopped or remaining_ms > 0.001:
+            delay_ms = min(remaining_ms, DISK_POLL_MS) if remaining_ms > 0.001 else DISK_POLL_MS
+            self.world.timeline.after(delay_ms, partial(self._finish_save, core, step, started_at))
             return
         self.disk = step.save
         self.world.invariants.handle_disk(self.host_id, step.save)
@@ -262,12 +281,16 @@ class SimulatedHost:
         if self.core is not core:
             return
         if not self.is_stopped:
-            responsive = set()
+            activities = {}
             for process in self.world.live_processes(self.host_id):
                 process.offset_history.record(len(process.log), now_ms=int(self.world.timeline.now))
-                if process.is_running:
-                    responsive.add(process.incarnation.node_id)
-            core.check_nodes(responsive, now_ms=self.now_ms, unix_ms=0)
+                monitor = self._monitors.setdefault(process.incarnation, ProgressMonitor())
+                activities[process.incarnation.node_id] = monitor.observe(
+                    process.sample(), now_ms=self.now_ms
+                )
+                if process.is_running and process.measure_delays():
+                    self.deliver_state(process)
+            core.check_nodes(activities, now_ms=self.now_ms, unix_ms=0)
             self.run_core()
         self.world.timeline.after(
             self.world.rules.node_timeout_ms / CHECKS_PER_TIMEOUT, partial(self._check_nodes, core)

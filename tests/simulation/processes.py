@@ -7,7 +7,9 @@ from simulation.exports import Export, LogEntry, SlotDeletion, find_import, writ
 from simulation.replica_lag import ReplicaLagTracker
 
 from pycluster.bus.runner.watched_process import OffsetHistory
+from pycluster.cluster.controller.progress import ProcessSample
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
+from pycluster.cluster.messages.delays import DELAY_STEP_MS, NO_DELAYS, Delays, round_delay
 from pycluster.cluster.messages.incarnations import (
     ExportDirective,
     ExportReport,
@@ -38,6 +40,10 @@ class SimulatedNode:
         is_shutting_down: Whether it is shutting down and accepts no more writes.
         blocked_since: When the packets between it and its primary began to be dropped.
         unreachable_offset: The length of its log when, as a primary, it last failed a probe.
+        is_in_disk_wait: Whether its event loop is blocked by the disk.
+        resumed_at: When it last ran between two pauses of a throttle.
+        written_at: When it accepted the write that the next one waits for, if writes wait for the disk.
+        delays: The delays that it has last reported.
     """
 
     world: "World"
@@ -47,6 +53,10 @@ class SimulatedNode:
     replication_id: str = ""
     written_ms: int | None = None
     is_stopped: bool = False
+    is_in_disk_wait: bool = False
+    resumed_at: float = float("-inf")
+    written_at: float = float("-inf")
+    delays: Delays = NO_DELAYS
     is_slow: bool = False
     has_replicated: bool = False
     is_alive: bool = True
@@ -87,7 +97,32 @@ class SimulatedNode:
     @property
     def is_running(self) -> bool:
         """Whether it makes progress. Freezing a host freezes all of its processes."""
-        return self.is_alive and not self.is_stopped and not self.world.hosts[self.host_id].is_stopped
+        is_blocked = self.is_stopped or self.is_in_disk_wait
+        return self.is_alive and not is_blocked and not self.world.hosts[self.host_id].is_stopped
+
+    def sample(self) -> ProcessSample:
+        """Return what its bus reads from the heartbeat page and the scheduler."""
+        return ProcessSample(
+            loop_counter=int(max(self.resumed_at, 0)),
+            is_idle=self.is_running,
+            is_suspended=self.is_stopped,
+            is_in_disk_wait=self.is_in_disk_wait,
+        )
+
+    @property
+    def write_stall_ms(self) -> float | None:
+        """How long its clients' writes have been waiting for the disk, or None if they do not wait."""
+        host, waited_ms = self.world.hosts[self.host_id], self.world.timeline.now - self.written_at
+        return waited_ms if host.writes_wait_for_disk and waited_ms < host.disk_ms else None
+
+    def measure_delays(self) -> bool:
+        """Update :attr:`delays`, and return whether they have changed."""
+        disk_ms = self.world.hosts[self.host_id].disk_ms if self.world.has_persistence else 0
+        before, self.delays = self.delays, NO_DELAYS
+        if disk_ms >= DELAY_STEP_MS:
+            stall_ms = round_delay(int(self.write_stall_ms or 0))
+            self.delays = Delays(write_stall_ms=stall_ms, disk_latency_ms=round_delay(int(disk_ms)))
+        return self.delays != before
 
     @property
     def is_stable(self) -> bool:
@@ -129,6 +164,7 @@ class SimulatedNode:
             data_version=self.data_version,
             up_to_date_replicas=self.lag_tracker.up_to_date if self.is_primary else None,
             write_error="disk full" if self.rejects_writes else "",
+            delays=self.delays,
             no_failover=self.no_failover,
             probe=self.probe,
             has_persistence=self.world.has_persistence,
@@ -258,7 +294,7 @@ class SimulatedNode:
 
     def writable_slots(self) -> list[int | None]:
         """Return the slots that it accepts writes to now. None stands for the plain port."""
-        if not self.may_write or self.shard is None or self.rejects_writes:
+        if not self.may_write or self.shard is None or self.rejects_writes or self.write_stall_ms is not None:
             return []
         if self.shard.plain_port:
             return [None]
@@ -273,6 +309,8 @@ class SimulatedNode:
     def write(self, write_id: int) -> None:
         """Accept a write."""
         self.log.append(write_id)
+        if self.world.hosts[self.host_id].writes_wait_for_disk:
+            self.written_at = self.world.timeline.now
         if self.export is not None and self.world.slot_of[write_id] in self.export.slots:
             self.export.pending.append(write_id)
         self._release_replies()

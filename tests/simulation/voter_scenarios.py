@@ -118,7 +118,11 @@ def uncommitted_version_is_replaced(seed: int) -> None:
     world.advance(300)
     first.core = None
     first.start()
-    wait(world, lambda: world.coordinator() is not None, 9_000, "the coordinator restarted")
+    # If `first` wins the election, it cannot recommit its map, and so must not become the coordinator.
+    end_ms = world.timeline.now + 4_000
+    while world.coordinator() is None and world.timeline.now < end_ms:
+        world.advance(5)
+    require(not first.is_coordinator, "S1: a coordinator acts on a map that no quorum has accepted")
     world.advance(5)
     first.core = None
     world.dropped_messages.clear()

@@ -26,7 +26,8 @@ def test_candidate_reaches_phase_2_although_every_reply_arrives_after_a_resend()
     in_flight = {}
     for now_ms in range(0, 5 * ROUND_TRIP_MS, 10):
         candidate.handle_time(cluster_map, now_ms=now_ms)
-        in_flight[now_ms + ROUND_TRIP_MS] = outbox.take_ready() + outbox.take_after_save()
+        in_flight[now_ms + ROUND_TRIP_MS] = outbox.take_ready() + outbox.start_save()
+        outbox.finish_save()
         for envelope in in_flight.pop(now_ms, []):
             match envelope.message:
                 case PreVote(round=number):

@@ -7,6 +7,7 @@ from unit.cluster.plans import incarnation_of, node_id, planned_cluster_map, run
 
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.node_health import HelloRefusedError
+from pycluster.cluster.controller.progress import Activity
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS
 from pycluster.cluster.controller.replica_move import (
     MOVE_TIMEOUT_MS,
@@ -147,12 +148,12 @@ def test_first_failover_after_a_bus_restart_has_no_backoff(world):
 def test_stopped_primary_is_killed_before_its_replica_is_promoted(world):
     version = world.shard().entry_version
     responsive = {node_id(index) for index in range(6)}
-    world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
+    world.host.check_nodes(dict.fromkeys(responsive, Activity.PROGRESS), now_ms=world.now_ms, unix_ms=0)
     responsive.remove(node_id(0))
     for _ in range(TIMEOUT_MS // 200):
         assert world.killed == []
         world.now_ms += 200
-        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(dict.fromkeys(responsive, Activity.PROGRESS), now_ms=world.now_ms, unix_ms=0)
         world.settle()
     assert world.killed == [incarnation_of(0)]
     assert world.directives == []
@@ -167,7 +168,7 @@ def test_replica_stays_in_sync_while_its_primary_hangs(world):
     world.report_state(3)
     for _ in range(2 * TIMEOUT_MS // 200):
         world.now_ms += 200
-        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(dict.fromkeys(responsive, Activity.PROGRESS), now_ms=world.now_ms, unix_ms=0)
         world.settle()
     assert world.shard().in_sync_set == (incarnation_of(3),)
 
@@ -329,7 +330,9 @@ def test_wall_clock_jump_kills_no_node(world, unix_ms):
     cluster_map, responsive = world.host.cluster_map, {node_id(index) for index in range(6)}
     for now_unix_ms in (1_700_000_000_000, unix_ms):
         world.now_ms += 200
-        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=now_unix_ms)
+        world.host.check_nodes(
+            dict.fromkeys(responsive, Activity.PROGRESS), now_ms=world.now_ms, unix_ms=now_unix_ms
+        )
         world.settle()
     assert (world.host.cluster_map, world.killed) == (cluster_map, [])
 

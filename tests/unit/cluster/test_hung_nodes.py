@@ -5,6 +5,7 @@ from unit.cluster.one_host import TIMEOUT_MS, HostHarness
 from unit.cluster.plans import incarnation_of, node_id
 
 from pycluster.cluster.controller.hung_nodes import PRIMARY_KILL_GRACE_TIMEOUTS, REPLICA_KILL_GRACE_TIMEOUTS
+from pycluster.cluster.controller.progress import Activity
 
 CHECK_INTERVAL_MS = 200
 PRIMARY, REPLICA = 0, 3
@@ -32,7 +33,7 @@ def hang(world: HostHarness, *indexes: int, for_ms: int = 2 * TIMEOUT_MS) -> Non
     responsive = {node_id(index) for index in range(6) if index not in indexes}
     for _ in range(for_ms // CHECK_INTERVAL_MS):
         world.advance(CHECK_INTERVAL_MS)
-        world.host.check_nodes(responsive, now_ms=world.now_ms, unix_ms=0)
+        world.host.check_nodes(dict.fromkeys(responsive, Activity.PROGRESS), now_ms=world.now_ms, unix_ms=0)
         world.settle()
 
 

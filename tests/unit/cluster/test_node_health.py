@@ -4,6 +4,7 @@ import pytest
 from unit.cluster.plans import incarnation_of, node_id
 
 from pycluster.cluster.controller.node_health import EXITED_INCARNATIONS_MAX, HelloRefusedError, NodeHealth
+from pycluster.cluster.controller.progress import Activity
 from pycluster.cluster.messages.incarnations import ReplicationState
 from pycluster.cluster.view import Health, LinkState
 
@@ -24,7 +25,7 @@ def run_checks(nodes: NodeHealth, responsive: set[str], *, since_ms: int, until_
     return [
         run
         for now_ms in range(since_ms, until_ms, CHECK_INTERVAL_MS)
-        for run in nodes.check(responsive, now_ms=now_ms, unix_ms=now_ms)
+        for run in nodes.check(dict.fromkeys(responsive, Activity.PROGRESS), now_ms=now_ms, unix_ms=now_ms)
     ]
 
 
@@ -116,7 +117,7 @@ def test_node_that_resumes_within_the_timeout_is_not_suspected():
 def test_delayed_health_check_marks_no_node_as_pfail():
     nodes = new_health()
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
-    assert nodes.check(set(), now_ms=3_600_000, unix_ms=0) == []
+    assert nodes.check({}, now_ms=3_600_000, unix_ms=0) == []
     assert health(nodes, 1) is Health.ONLINE
 
 
@@ -127,6 +128,16 @@ def test_disconnected_but_live_node_becomes_pfail_and_is_not_killed():
     assert health(nodes, 1) is Health.PFAIL
     nodes.handle_hello(incarnation_of(1), 1, "127.0.0.1", 7000, unix_ms=0)
     assert health(nodes, 1) is Health.ONLINE
+
+
+def test_disconnected_node_is_killed_only_after_a_whole_timeout_without_progress():
+    nodes = new_health()
+    nodes.handle_started(incarnation_of(1), 1, unix_ms=0)
+    run_checks(nodes, {node_id(1)}, since_ms=0, until_ms=2 * TIMEOUT_MS + 1)
+    assert (
+        run_checks(nodes, set(), since_ms=2 * TIMEOUT_MS + CHECK_INTERVAL_MS, until_ms=3 * TIMEOUT_MS) == []
+    )
+    assert nodes.check({}, now_ms=3 * TIMEOUT_MS, unix_ms=0) == [incarnation_of(1)]
 
 
 def test_replication_state_is_dropped_when_the_connection_is_lost():

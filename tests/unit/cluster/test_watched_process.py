@@ -12,6 +12,7 @@ from support.waiting import wait_until
 from unit.cluster.plans import incarnation_of
 
 from pycluster.bus.runner.watched_process import WatchedProcess
+from pycluster.cluster.controller.progress import Activity
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.heartbeat_page import HeartbeatPage
 
@@ -34,6 +35,16 @@ class FakeNode:
         """Write these values to the heartbeat page."""
         numbers = (turns, command, replication_offset, up_to_date_offset, is_finished)
         os.pwrite(self.page, b"".join(number.to_bytes(8, sys.byteorder) for number in numbers), 0)
+
+    def is_responsive(self):
+        """Sample the process, and return whether it has made progress."""
+        return self.watched.check_activity() is Activity.PROGRESS
+
+    def suspend(self):
+        """Stop the process, and wait until it has left the CPU."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
+        wait_until(lambda: not self.is_responsive(), "two samples without progress")
 
     def close(self):
         """Kill the process and release the page."""
@@ -62,29 +73,38 @@ def computing():
 
 def test_idle_process_is_responsive(sleeping):
     sleeping.write_heartbeat(4, 0)
-    assert [sleeping.watched.is_responsive() for _ in range(3)] == [True] * 3
+    assert [sleeping.is_responsive() for _ in range(3)] == [True] * 3
 
 
 def test_stopped_process_is_unresponsive(sleeping):
+    sleeping.suspend()
+    assert not sleeping.is_responsive()
+
+
+def test_stopped_process_that_has_run_since_the_last_sample_is_responsive(sleeping):
+    sleeping.suspend()
+    switches = sleeping.watched.process.context_switches()
+    sleeping.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: sleeping.watched.process.context_switches() > switches, "the process to run")
     sleeping.process.send_signal(signal.SIGSTOP)
     os.waitpid(sleeping.process.pid, os.WUNTRACED)
-    assert not sleeping.watched.is_responsive()
+    assert sleeping.is_responsive()
 
 
 def test_endless_background_work_is_unresponsive(computing, monkeypatch):
     computing.write_heartbeat(5, 0)
-    assert computing.watched.is_responsive()
-    monkeypatch.setattr("pycluster.bus.runner.watched_process.BACKGROUND_STEP_MS_MAX", 0)
-    assert not computing.watched.is_responsive()
+    assert computing.is_responsive()
+    monkeypatch.setattr("pycluster.cluster.controller.progress.BACKGROUND_STEP_MS_MAX", 0)
+    assert not computing.is_responsive()
 
 
 def test_process_stuck_in_an_event_loop_iteration_is_unresponsive(sleeping):
     sleeping.write_heartbeat(5, 1)
-    assert sleeping.watched.is_responsive()
-    sleeping.watched.is_responsive()
-    assert not sleeping.watched.is_responsive()
+    assert sleeping.is_responsive()
+    sleeping.is_responsive()
+    assert not sleeping.is_responsive()
     sleeping.write_heartbeat(7, 1)
-    assert sleeping.watched.is_responsive()
+    assert sleeping.is_responsive()
 
 
 def test_hung_main_thread_is_unresponsive_although_another_thread_is_busy():
@@ -95,10 +115,10 @@ def test_hung_main_thread_is_unresponsive_although_another_thread_is_busy():
         return sum(map(int, Path(f"/proc/{node.process.pid}/stat").read_text().split()[13:15]))
 
     def is_unresponsive_while_busy():
-        node.watched.is_responsive()
+        node.is_responsive()
         ticks = total_ticks()
         wait_until(lambda: total_ticks() > ticks + 2, "clock ticks")
-        return not node.watched.is_responsive()
+        return not node.is_responsive()
 
     try:
         node.write_heartbeat(5, 3)
@@ -113,7 +133,7 @@ def test_slow_iteration_that_uses_cpu_is_responsive(computing, command):
     for _ in range(3):
         ticks = computing.watched.process.cpu_ticks()
         wait_until(lambda: computing.watched.process.cpu_ticks() > ticks, "a clock tick")  # noqa: B023
-        assert computing.watched.is_responsive()
+        assert computing.is_responsive()
 
 
 def test_heartbeat_page_is_readable_after_the_process_has_exited(sleeping):
@@ -133,7 +153,7 @@ def test_exit_is_not_attributed_to_a_finished_command(sleeping):
 
 def test_final_position_uses_the_offset_of_the_node_if_the_bus_has_only_an_old_sample(sleeping):
     sleeping.write_heartbeat(2, 0, 10, 0)
-    assert sleeping.watched.is_responsive()
+    assert sleeping.is_responsive()
     sleeping.write_heartbeat(4, 0, 99, 90)
     end = sleeping.watched.final_offsets(incarnation_of(0))
     assert (end.offset, end.up_to_date_offset) == (99, 90)
