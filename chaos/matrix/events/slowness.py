@@ -13,7 +13,7 @@ from pycluster.chaos.faults import paused
 from pycluster.chaos.matrix.deployments import PROTECTED_PREFIX, SLOW_NODE_TIMEOUT_S, Deployment
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.invariants import ViolationError
-from pycluster.chaos.matrix.ports import KEYSPACES, Port
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, KEYSPACES, Port
 from pycluster.chaos.matrix.processes import PROCESSES
 from pycluster.chaos.scenarios import keys_in_slot_ranges
 from pycluster.client import Cluster, ClusterError
@@ -105,7 +105,9 @@ def _requiring_service(deployment: Deployment) -> Iterator[None]:
 
 def _key_of_each_shard(deployment: Deployment) -> dict[str, tuple[Port, str]]:
     name = f"{PROTECTED_PREFIX}probe"
-    targets = {f"the {port} port": (port, name) for port in KEYSPACES if port is not Port.NODE}
+    targets: dict[str, tuple[Port, str]] = {
+        f"the {port} port": (port, name) for port in KEYSPACES if port not in CLUSTER_PORTS
+    }
     for shard in deployment.topology.cluster_map.shards:
         if slots := [(each.start, each.end) for each in shard.slots]:
             targets[f"slots {shard.display_name}"] = Port.NODE, next(keys_in_slot_ranges(slots, name))

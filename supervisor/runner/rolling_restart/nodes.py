@@ -80,7 +80,8 @@ def wait_until_healthy(get_state: Callable[[], ClusterState], notify: Callable[[
         waited_s = time.monotonic() - started_s
         if waited_s >= HEALTHY_TIMEOUT_S:
             raise SupervisorError(
-                f"timed out after {HEALTHY_TIMEOUT_S:.0f} s waiting for {join_truncated(names)}"
+                f"timed out after {HEALTHY_TIMEOUT_S:.0f} s waiting for {join_truncated(names)}; "
+                "`status` shows why"
             )
         if waited_s >= NOTIFY_AFTER_S and last_message != (
             last_message := f"waiting for {join_truncated(names)}"
