@@ -94,6 +94,7 @@ class Bus:
             self.runner.history.wait_until_written,
             lambda request: handle_reachability(request, host.cluster_map, self.runner.published.view),
             has_supervisor=has_supervisor,
+            get_state_write_ms=lambda: host.nodes.state_write_ms,
         )
         publishing = [
             member

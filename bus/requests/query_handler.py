@@ -50,6 +50,7 @@ class HostQueryHandler:
         wait_for_history: Waits until all committed changes of primary are in the history file.
         probe_nodes: Checks which nodes this host reaches.
         has_supervisor: Whether a supervisor manages nodes on this host. A witness has none.
+        get_state_write_ms: Returns this host's `Delays.state_write_ms`.
     """
 
     def __init__(
@@ -60,12 +61,14 @@ class HostQueryHandler:
         probe_nodes: Callable[[ReachabilityRequest], Awaitable[ReachabilityReply]],
         *,
         has_supervisor: bool = True,
+        get_state_write_ms: Callable[[], int] = lambda: 0,
     ) -> None:
         self._wait_for_history = wait_for_history
         self._probe_nodes = probe_nodes
         self._host_id = host_id
         self._directory = directory
         self._has_supervisor = has_supervisor
+        self._get_state_write_ms = get_state_write_ms
         self._restarter = HostRestarter(directory)
         self.validated_changes = ValidatedChanges()
 
@@ -78,11 +81,10 @@ class HostQueryHandler:
         """
         if query.host_id == self._host_id:
             if isinstance(query, FindingsRequest):
-                return (
-                    await query_supervisor_findings(self._directory)
-                    if self._has_supervisor
-                    else FindingsReply()
-                )
+                if not self._has_supervisor:
+                    # Other hosts report their delays with the gossip about their nodes.
+                    return FindingsReply(state_write_ms=self._get_state_write_ms())
+                return await query_supervisor_findings(self._directory)
             if isinstance(query, ReachabilityRequest):
                 return await self._probe_nodes(query)
             if isinstance(query, ValidateSettings):

@@ -120,7 +120,7 @@ class FindingsReply:
         waits: The shards that cannot accept writes; None unless the host is the coordinator.
         problem: Why the host's processes were not checked; empty if they were.
         is_unreachable: `problem` is the error of the connection to the host's bus.
-        state_write_ms: `BusStatus.state_write_ms` of the host, which may be a witness.
+        state_write_ms: `BusStatus.state_write_ms` of a witness; 0 for a host with nodes.
     """
 
     wire_name = "FindingsReply"

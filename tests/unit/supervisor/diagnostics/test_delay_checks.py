@@ -1,6 +1,7 @@
 """A slow disk or a throttled CPU is reported with its delay, before its symptoms, on every host."""
 
 import time
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -8,9 +9,10 @@ import attrs
 import pytest
 from unit.supervisor.diagnostics.test_cluster_checks import CONFIG, FIRST, VIEW, bus_with, cluster_with, kinds
 
+from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.delays import DelayedNode, Delays
-from pycluster.cluster.messages.findings import Finding, FindingsReply
+from pycluster.cluster.messages.findings import Finding, FindingsReply, FindingsRequest
 from pycluster.cluster.messages.local import ShardWait
 from pycluster.supervisor.configuration.cgroups import CpuThrottling
 from pycluster.supervisor.diagnostics.checks import delay_checks
@@ -61,9 +63,14 @@ def test_other_hosts_report_the_same_problem(delays: Delays) -> None:
     assert there == attrs.evolve(here, where=f"{here.where} on one")
 
 
-def test_slow_disk_of_a_witness_is_reported() -> None:
+async def test_slow_disk_of_a_witness_is_reported(tmp_path: Path) -> None:
     witness = HostRecord(host_id="b" * 40, bus_host="two", bus_port=17000)
-    [finding] = check_delays(cluster_with(), {witness: FindingsReply(state_write_ms=1_500)})
+    handler = HostQueryHandler(
+        witness.host_id, tmp_path, Mock(), Mock(), has_supervisor=False, get_state_write_ms=lambda: 1_500
+    )
+    reply = await handler.handle(FindingsRequest(host_id=witness.host_id), None)
+    assert isinstance(reply, FindingsReply)
+    [finding] = check_delays(cluster_with(), {witness: reply})
     assert (
         finding.summary == "disk on two: is slow (saving the cluster map has taken 1.5 s); affects failovers"
     )
