@@ -28,7 +28,7 @@ class NodeSpec:
         bus_socket: The bus's Unix socket.
         settings: Redis-style setting names and values for the engine.
         settings_version: The version of the cluster-wide settings in ``settings``, or an earlier one.
-        user_versions: The version of each cluster-wide user in ``settings``, by its name in the cluster map.
+        user_versions: The settings version of each user in ``settings``, by its name in the cluster map.
         secret: The secret with which the cluster's processes authenticate each other. If empty, they use the
             users' passwords.
         cpu: The core to which the supervisor has pinned the process, or None.

@@ -1,8 +1,11 @@
 """Builds updates of cluster-wide users for the nodes, noting whether this host took part in the change."""
 
+from collections.abc import Sequence
+
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S
 from pycluster.cluster.map.cluster_map import ClusterMap
-from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
+from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSetting, ClusterSettings, SettingsDelta
+from pycluster.cluster.map.deleted_users import horizon_of, local_users
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.cluster.view import NodeId
@@ -32,21 +35,41 @@ class ValidatedChanges:
 
         ``sent_settings`` is None if the node has not received any settings yet.
         """
-        users = _user_settings(cluster_map.settings)
-        before = set() if sent_settings is None else set(_user_settings(sent_settings))
-        changed = {each.name: each.value for each in users if each not in before}
-        if not changed:
+        delta = SettingsDelta.between(sent_settings or NO_SETTINGS, cluster_map.settings)
+        users = tuple(each for each in delta.changed if each.name.startswith(USER_SETTING_PREFIX))
+        dropped = tuple(name for name in delta.removed if name.startswith(USER_SETTING_PREFIX))
+        horizon = horizon_of(cluster_map.settings)
+        if sent_settings is None:
+            is_expected = False
+        elif horizon > sent_settings.version:
+            dropped += tuple(
+                name for name in local_users(delta.removed) if not cluster_map.settings.find(name)
+            )
+            is_expected, horizon = False, 0
+        else:
+            is_expected, horizon = self._was_validated(sent_settings, users, now_ms), 0
+        if not (users or dropped or horizon):
             return None
-        is_expected = sent_settings is not None and any(
-            now_ms - validated_ms <= COMMIT_WINDOW_MS
-            and change.since == sent_settings.version
-            and changed.items() <= change.given.items()
-            for validated_ms, change in self._validated
-        )
         return UsersUpdate(
             users=users,
+            dropped=dropped,
+            horizon=horizon,
+            local_users=local_users(each.name for each in delta.changed) if horizon else (),
             missed_change=not is_expected,
             has_fenced_replica=_has_peer_on_fenced_host(cluster_map, node_id),
+        )
+
+    def _was_validated(self, sent: ClusterSettings, users: Sequence[ClusterSetting], now_ms: int) -> bool:
+        """Return whether this host has validated the change of `users`, based on the users in `sent`."""
+        changed = {each.name: each.value for each in users}
+        # Other entries may be committed between the validation and the commit.
+        versions = (each.version for each in sent.entries if each.name.startswith(USER_SETTING_PREFIX))
+        users_version = max(versions, default=0)
+        return any(
+            now_ms - validated_ms <= COMMIT_WINDOW_MS
+            and users_version <= change.since <= sent.version
+            and changed.items() <= change.given.items()
+            for validated_ms, change in self._validated
         )
 
 
@@ -58,7 +81,3 @@ def _has_peer_on_fenced_host(cluster_map: ClusterMap, node_id: NodeId) -> bool:
         and cluster_map.hosts_by_id[each.host_id].is_fenced
         for each in cluster_map.members
     )
-
-
-def _user_settings(common: ClusterSettings) -> tuple[ClusterSetting, ...]:
-    return tuple(each for each in common.entries if each.name.startswith(USER_SETTING_PREFIX))

@@ -1,6 +1,10 @@
 """Cluster-wide settings as stored in the cluster map. They apply to all nodes of all hosts."""
 
+import hashlib
+from bisect import bisect_left
+from collections.abc import Mapping
 from functools import cached_property
+from operator import attrgetter
 
 import attrs
 import cbor2
@@ -10,7 +14,9 @@ from pycluster.cluster.view import is_counter
 from pycluster.cluster.wire import to_plain
 
 SETTINGS_LENGTH_MAX = 256 * 1024
-"""The limit on the total length of all names and values, so that the cluster map fits into one message."""
+"""The total length of all names and values that release 0.8.0 accepts."""
+STORED_BYTES_MAX = 8 * 1024 * 1024
+"""The total size that keeps the cluster map within one message. `setting_limits` refuses changes earlier."""
 
 
 @attrs.frozen(kw_only=True)
@@ -24,6 +30,11 @@ class ClusterSetting:
     value: str = attrs.field(validator=instance_of(str), repr=False)
     version: int = attrs.field(validator=is_counter)
 
+    @property
+    def size_bytes(self) -> int:
+        """The size of the name and the value in UTF-8."""
+        return len((self.name + self.value).encode(errors="surrogatepass"))
+
 
 @attrs.frozen(kw_only=True)
 class ClusterSettings:
@@ -32,7 +43,7 @@ class ClusterSettings:
     `version` is the map version that last changed them. A change quotes it as its precondition.
 
     Raises:
-        ValueError: a name is duplicated or out of order, or the total length exceeds `SETTINGS_LENGTH_MAX`.
+        ValueError: a name is duplicated or out of order, or the total size exceeds `STORED_BYTES_MAX`.
     """
 
     version: int = attrs.field(default=0, validator=is_counter)
@@ -40,17 +51,65 @@ class ClusterSettings:
 
     def __attrs_post_init__(self) -> None:
         names = [each.name for each in self.entries]
-        if names != sorted({*names}):
+        if not all(map(str.__lt__, names, names[1:])):
             raise ValueError("cluster-wide settings are duplicated or not sorted by name")
-        if (chars := sum(len(each.name) + len(each.value) for each in self.entries)) > SETTINGS_LENGTH_MAX:
+        if (size_bytes := sum(each.size_bytes for each in self.entries)) > STORED_BYTES_MAX:
             raise ValueError(
-                f"cluster-wide settings can total at most {SETTINGS_LENGTH_MAX} characters, not {chars}"
+                f"the settings size limit allows at most {STORED_BYTES_MAX} stored bytes, not {size_bytes}"
             )
+
+    @classmethod
+    def of(cls, entries: Mapping[str, ClusterSetting], version: int) -> "ClusterSettings":
+        """Build the settings from their entries by name."""
+        return cls(version=version, entries=tuple(entries[name] for name in sorted(entries)))
+
+    def by_name(self) -> dict[str, ClusterSetting]:
+        """Return a new dict of the entries."""
+        return {each.name: each for each in self.entries}
+
+    def find(self, name: str) -> ClusterSetting | None:
+        """Return the entry with this name, or None."""
+        index = bisect_left(self.entries, name, key=attrgetter("name"))
+        return next((each for each in self.entries[index : index + 1] if each.name == name), None)
+
+    @cached_property
+    def is_large(self) -> bool:
+        """Whether release 0.8.0 would reject these settings."""
+        return sum(len(each.name) + len(each.value) for each in self.entries) > SETTINGS_LENGTH_MAX
 
     @cached_property
     def encoded(self) -> bytes:
-        """The CBOR encoding. Equal settings have the same encoding on every host."""
-        return cbor2.dumps(to_plain(self))
+        """The settings' part of the map's digest. Equal settings have the same bytes on every host."""
+        if not self.is_large:
+            return cbor2.dumps(to_plain(self))
+        # A bus retains many versions, and hashes these bytes again for each failover.
+        fields = [(each.name, each.value, each.version) for each in self.entries]
+        return hashlib.blake2b(cbor2.dumps((self.version, fields))).digest()
+
+
+@attrs.frozen(kw_only=True)
+class SettingsDelta:
+    """The entries that differ between two versions of the settings."""
+
+    version: int = attrs.field(validator=is_counter)
+    changed: tuple[ClusterSetting, ...]
+    removed: tuple[str, ...]
+
+    @classmethod
+    def between(cls, older: ClusterSettings, newer: ClusterSettings) -> "SettingsDelta":
+        """Return the delta that turns `older` into `newer`."""
+        remaining, changed = older.by_name(), []
+        for each in newer.entries:
+            if (known := remaining.pop(each.name, None)) is not each and known != each:
+                changed.append(each)
+        return cls(version=newer.version, changed=tuple(changed), removed=tuple(remaining))
+
+    def apply(self, older: ClusterSettings) -> ClusterSettings:
+        """Return the newer settings, which share their unchanged entries with `older`."""
+        entries = older.by_name() | {each.name: each for each in self.changed}
+        for name in self.removed:
+            entries.pop(name, None)
+        return ClusterSettings.of(entries, self.version)
 
 
 NO_SETTINGS = ClusterSettings()

@@ -10,7 +10,7 @@ from typing import TypeVar
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
-from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.cluster_settings import ClusterSettings, SettingsDelta
 from pycluster.cluster.map.failover_log import LogDelta
 from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.view import NodeId, ShardId, is_counter
@@ -33,7 +33,8 @@ class MapDelta:
     ones.
 
     `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`,
-    except that `settings`, `placement` and `failover_log` are None if they are unchanged.
+    except that `settings`, `placement` and `failover_log` are None if they are unchanged. Settings that are
+    too large for release 0.8.0 travel as `settings_delta` instead.
     """
 
     base_version: int = attrs.field(validator=is_counter)
@@ -49,12 +50,15 @@ class MapDelta:
     shards: tuple[ShardRecord, ...] = attrs.field(default=(), metadata={LATER: True})
     removed_shards: tuple[ShardId, ...] = attrs.field(default=(), metadata={LATER: True})
     settings: ClusterSettings | None = attrs.field(default=None, metadata={LATER: True})
+    settings_delta: SettingsDelta | None = attrs.field(default=None, metadata={LATER: True})
     placement: Placement | None = attrs.field(default=None, metadata={LATER: True})
     failover_log: LogDelta | None = attrs.field(default=None, metadata={LATER: True})
 
 
 def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
     """Compute the delta that turns `older` into `newer`."""
+    is_changed = older.settings is not newer.settings and older.settings != newer.settings
+    is_large = is_changed and newer.settings.is_large
     return MapDelta(
         base_version=older.version,
         version=newer.version,
@@ -68,7 +72,8 @@ def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
         removed_members=_removed_ids(older.members_by_id, newer.members_by_id),
         shards=_changed_records(older.shards_by_id.get, newer.shards, _shard_id),
         removed_shards=_removed_ids(older.shards_by_id, newer.shards_by_id),
-        settings=None if older.settings == newer.settings else newer.settings,
+        settings=newer.settings if is_changed and not is_large else None,
+        settings_delta=SettingsDelta.between(older.settings, newer.settings) if is_large else None,
         placement=None if older.placement == newer.placement else newer.placement,
         failover_log=LogDelta.between(older.failover_log, newer.failover_log),
     )
@@ -76,7 +81,7 @@ def compute_delta(older: ClusterMap, newer: ClusterMap) -> MapDelta:
 
 def apply_delta(cluster_map: ClusterMap, delta: MapDelta) -> ClusterMap | None:
     """Apply a delta. Return None if it was computed for a different base map."""
-    log = cluster_map.failover_log
+    log, settings = cluster_map.failover_log, delta.settings or cluster_map.settings
     try:
         result = attrs.evolve(
             cluster_map,
@@ -87,7 +92,7 @@ def apply_delta(cluster_map: ClusterMap, delta: MapDelta) -> ClusterMap | None:
             hosts=_merge_records(cluster_map.hosts, delta.hosts, delta.removed_hosts, _host_id),
             members=_merge_records(cluster_map.members, delta.members, delta.removed_members, _node_id),
             shards=_merge_records(cluster_map.shards, delta.shards, delta.removed_shards, _shard_id),
-            settings=cluster_map.settings if delta.settings is None else delta.settings,
+            settings=settings if delta.settings_delta is None else delta.settings_delta.apply(settings),
             placement=delta.placement or cluster_map.placement,
             failover_log=log if delta.failover_log is None else delta.failover_log.apply(log),
         )

@@ -1,6 +1,16 @@
-"""The names in the cluster's description that both the supervisor and the coordinator use."""
+"""The names of the cluster map's entries that both the supervisor and the coordinator use."""
 
 FACT_PREFIX = "port -1 "
 """The prefix of the description's entries in the cluster-wide settings. No node belongs to this port."""
 CLOSURES_FACT = "port {port} closures"
 TOMBSTONE_PREFIX = f"{FACT_PREFIX}closed node "
+DUTY_PREFIX = f"{FACT_PREFIX}host "
+"""With a host id, the prefix of that host's backup and follower facts."""
+START_MARK_PREFIX = f"{FACT_PREFIX}start of "
+"""With a user's entry name, the fact that has the version of that entry if a start has committed it."""
+
+BOOKKEEPING_PREFIX = "port -2 "
+"""The prefix of the entries of `deleted_users`. Release 0.8.0 ignores this port."""
+HORIZON_ENTRY = f"{BOOKKEEPING_PREFIX}horizon"
+LOCAL_USER_PREFIX = f"{BOOKKEEPING_PREFIX}local user "
+REGISTERED_HOST_PREFIX = f"{BOOKKEEPING_PREFIX}registered host "

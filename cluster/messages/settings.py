@@ -135,9 +135,13 @@ class SettingsUpdate:
 @wire_names(missed_change="is_late", has_fenced_replica="has_absent_copy")
 @attrs.frozen(kw_only=True)
 class UsersUpdate:
-    """The cluster-wide ACL users. A node receives them before any view of a cluster map that contains them.
+    """Changed cluster-wide ACL users. A node receives them before any view of a map that contains them.
 
     Attributes:
+        dropped: The names of the users that the map has stopped listing since the previous update.
+        horizon: In the first update of a connection, which has all users: the version of the newest tombstone
+            that the map has dropped. Otherwise 0.
+        local_users: With a `horizon`, the names of the existing users that have no entry.
         missed_change: The host or the node was down or unreachable when the users changed.
         has_fenced_replica: Another node of the shard is on a fenced host, and so does not receive the change.
     """
@@ -147,3 +151,6 @@ class UsersUpdate:
     users: tuple[ClusterSetting, ...]
     missed_change: bool = attrs.field(validator=instance_of(bool))
     has_fenced_replica: bool = attrs.field(default=False, validator=instance_of(bool))
+    dropped: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
+    horizon: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    local_users: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})

@@ -83,7 +83,8 @@ class PortChangeCommands:
         names, flags = call.arguments[::2], call.arguments[1::2]
         existing = {name for name, exists in zip(names, flags, strict=True) if exists == _TRUE}
         request = {"t": "DeleteUsers", "names": [*names], "existing": [*existing]}
-        deleted = [name for name in map(_entry_name, existing) if not self._entries.current(name)]
+        current = self._entries.current_values([*map(_entry_name, existing)])
+        deleted = [name for name, rules in current.items() if not rules]
         early = [EarlyChange(name, self._entries.previous(name), "") for name in deleted]
         return self._commit("ACL DELUSER", request, early, len(existing))
 

@@ -19,6 +19,7 @@ log = logging.getLogger(__name__)
 
 NO_PERMISSIONS_RULES = "reset"
 """The rules for a user that cannot log in and has no permissions."""
+LOGGED_USERS_MAX = 20
 
 
 class ClusterUsers:
@@ -26,7 +27,7 @@ class ClusterUsers:
 
     Args:
         engine: The engine that holds the users.
-        versions: The version of each cluster-wide user at node startup, by its name in the cluster map.
+        versions: The settings version of each user at node startup, by its name in the cluster map.
     """
 
     def __init__(self, engine: Engine, versions: Mapping[str, int]) -> None:
@@ -39,10 +40,12 @@ class ClusterUsers:
         """Apply the cluster map's users. Afterwards, no session has permissions that a missed change
         revoked.
         """
+        deleted = self._forget_dropped(update)
         self.committed |= {each.name: each.value for each in update.users}
         newer = [each for each in update.users if each.version > self._versions.get(each.name, -1)]
         self._versions |= {each.name: each.version for each in newer}
-        rules = {each.name.removeprefix(USER_SETTING_PREFIX): each.value for each in newer}
+        rules = dict.fromkeys(deleted, "")
+        rules |= {each.name.removeprefix(USER_SETTING_PREFIX): each.value for each in newer}
         if rules and update.has_fenced_replica:
             # A replication link can survive a brief partition, and would then deliver data before the bus
             # delivers the users.
@@ -50,7 +53,8 @@ class ClusterUsers:
         # If there is an ACL file, it alone defines the users.
         if not rules or not update.missed_change or acl_file_path(self._engine):
             return
-        log.info("closing the connections of users whose changes this host missed: %s", ", ".join(rules))
+        names = ", ".join([*rules][:LOGGED_USERS_MAX]) + (", ..." if len(rules) > LOGGED_USERS_MAX else "")
+        log.info("closing the connections of users whose changes this host missed: %s", names)
         # Delete the users and their connections first, so that no user keeps its old permissions if the new
         # rules are rejected.
         is_default_changed = bool(rules.get(DEFAULT_USER))
@@ -60,6 +64,21 @@ class ClusterUsers:
         if is_default_changed:
             self._engine.close_clients_of(DEFAULT_USER.encode())
         self._set_rules(rules)
+
+    def _forget_dropped(self, update: UsersUpdate) -> list[str]:
+        """Forget the entries that the map has dropped. Return the users whose tombstones never arrived."""
+        names = [*update.dropped]
+        if update.horizon:
+            listed = {*update.local_users, *(each.name for each in update.users)}
+            names += (
+                name for name, each in self._versions.items() if each < update.horizon and name not in listed
+            )
+        deleted = []
+        for name in names:
+            self._versions.pop(name, None)
+            if self.committed.pop(name, None) != "":
+                deleted.append(name.removeprefix(USER_SETTING_PREFIX))
+        return deleted
 
     def _set_rules(self, rules: Mapping[str, str]) -> None:
         try:

@@ -14,7 +14,7 @@ class Assignment:
     """Starts with the settings of the node's spec, which are those of cluster-wide version `version`."""
 
     def __init__(self, settings: Mapping[str, str], version: int) -> None:
-        self._values: Mapping[str, str | None] = _by_name(settings)
+        self._values: Mapping[str, str] = _by_name(settings)
         self._assigned_version = version
         self.applied_version = version
         """The version of the latest assignment that the node has applied completely."""
@@ -28,7 +28,8 @@ class Assignment:
         values = _by_name(settings)
         names = {*stale} if version is None else {*values, *self._values}
         self.pending.update(stale, (name for name in names if values.get(name) != self._values.get(name)))
-        self._values = {**self._values, **{name: values.get(name) for name in names}}
+        unassigned = {name: each for name, each in self._values.items() if name not in names}
+        self._values = unassigned | {name: each for name, each in values.items() if name in names}
         self._assigned_version = self._assigned_version if version is None else version
         self.confirm(())
 

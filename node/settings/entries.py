@@ -5,7 +5,7 @@ user. Inside MULTI, the engine applies a change before it is committed, so that 
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from pycluster.node._engine import Engine, EngineError
@@ -59,11 +59,22 @@ class NodeEntries:
 
     def current(self, name: str) -> str:
         """Return an entry's value in the engine."""
-        if not name.startswith(USER_SETTING_PREFIX):
-            return self._engine.config_get(name).get(name, "")
-        start = name.encode("utf-8", "surrogateescape") + b" "
-        lines = self._engine.users_text().split(b"\n")
-        return next((rules_of(line) for line in lines if line.startswith(start)), "")
+        return self.current_values([name])[name]
+
+    def current_values(self, names: Collection[str]) -> dict[str, str]:
+        """Return the values of several entries. This lists the engine's users at most once."""
+        users = {
+            name.encode("utf-8", "surrogateescape"): name
+            for name in names
+            if name.startswith(USER_SETTING_PREFIX)
+        }
+        values = dict.fromkeys(users.values(), "")
+        for line in self._engine.users_text().split(b"\n") if users else ():
+            if name := users.get(line[: line.find(b" ", len(USER_SETTING_PREFIX))]):
+                values[name] = rules_of(line)
+        return values | {
+            name: self._engine.config_get(name).get(name, "") for name in names if name not in values
+        }
 
     def early_changes(self, changes: list[EarlyChange]) -> list[EarlyChange]:
         """Return those of a command's changes that the engine has already applied."""

@@ -9,9 +9,9 @@ PREVIOUS_RELEASE = "0.8.0"
 """The oldest release that can run in one cluster with this one. Releases 0.2.0 and 0.3.0 report 0.1.0."""
 
 
-def is_outdated(version: str) -> bool:
-    """Return whether a reported version is empty or older than `PREVIOUS_RELEASE`."""
-    found, oldest = ([*map(int, re.findall(r"[0-9]+", each)[:2])] for each in (version, PREVIOUS_RELEASE))
+def is_outdated(version: str, release: str = PREVIOUS_RELEASE) -> bool:
+    """Return whether a reported version is empty or older than `release`."""
+    found, oldest = ([*map(int, re.findall(r"[0-9]+", each)[:2])] for each in (version, release))
     return found < oldest if found else not version
 
 

@@ -6,6 +6,7 @@
 import os
 from pathlib import Path
 
+from pycluster.runtime.user_lines import USERS
 from pycluster.shared_state.join_files import read_probation
 from pycluster.supervisor.changes.checks.databases import check_databases
 from pycluster.supervisor.changes.checks.machine import check_socket_group
@@ -22,6 +23,7 @@ from pycluster.supervisor.changes.checks.settings_validation import (
     check_maxmemory_shares,
     check_nodes,
 )
+from pycluster.supervisor.changes.checks.user_limits import check_user_count, check_user_size
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -57,6 +59,10 @@ def check_options(options: UpOptions) -> None:
 def check_config(plan: Plan) -> None:
     """Raise `InputError` if the nodes could not start with the plan's settings, users or memory limits."""
     options, config, joiner = plan.options, plan.config, plan.seen.joiner
+    if USERS in options.settings:
+        before = plan.before.settings if plan.seen.config else {}
+        check_user_count(before, config.settings)
+        check_user_size(plan.before.given if plan.seen.config else {}, config.given)
     entries = [name for name, each in config.common.items() if each.value]
     if joiner is not None:
         check_user_source(joiner.cluster.settings, config.settings, options.settings, entries)

@@ -95,6 +95,15 @@ def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swap
         ConflictError: another command has changed one of the entries.
         SupervisorError: the cluster could not commit the change.
     """
+    return commit_unvalidated(
+        directory, lambda common: to_change(config.with_cluster_wide_settings(common), swaps)
+    )
+
+
+def commit_unvalidated(
+    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
+) -> int | None:
+    """Like `commit_swaps`, for the change that `build_change` computes from the current settings."""
 
     async def commit(_map: ClusterMap, change: ChangeSettings) -> int | None:
         if not (change.given or change.taken_back):
@@ -108,9 +117,7 @@ def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swap
             return change.since
         raise PartiallyAppliedError("the change was committed, but has not reached this host; repeat it")
 
-    return _with_retries(
-        directory, lambda common: to_change(config.with_cluster_wide_settings(common), swaps), commit
-    )
+    return _with_retries(directory, build_change, commit)
 
 
 def _with_retries(

@@ -8,6 +8,7 @@ import json
 import socket
 import time
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,14 +20,20 @@ from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
-from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, users_in_setting_names
+from pycluster.runtime.user_lines import (
+    DEFAULT_USER,
+    USER_SETTING_PREFIX,
+    USERS,
+    each_line,
+    join_args,
+    users_in_setting_names,
+)
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, is_compression_on
 from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
 from pycluster.supervisor.configuration.port_entries import names_at_port
-from pycluster.supervisor.configuration.settings import setting_default
-from pycluster.supervisor.configuration.user_rules import apply_user_rules
-from pycluster.supervisor.configuration.users import default_user_rules
+from pycluster.supervisor.configuration.settings import setting_default, trial_engine
+from pycluster.supervisor.configuration.users import default_user_rules, lines_by_name
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -322,6 +329,27 @@ def drop_node_overrides(
     return dropped
 
 
+def users_of_single_nodes(directory: ClusterDirectory, config: ClusterConfig) -> set[str]:
+    """Return the users that nodes have, or have saved with CONFIG REWRITE, but `config` lacks. Blocks."""
+    from pycluster.node.settings.override_file import read_overrides
+
+    def users_of(plan: NodePlan) -> list[str]:
+        # A node with an unreadable file cannot start.
+        names: list[str] = []
+        with suppress(ConfigFileError, OSError):
+            names += lines_by_name(read_overrides(directory.node_directory(plan)))
+        # A node that does not respond keeps its unsaved users until it restarts.
+        with suppress(OSError):
+            [reply] = execute(Target.for_local_node(config, plan), [("ACL", "USERS")])
+            names += reply if isinstance(reply, list) else ()
+        return names
+
+    if config.settings.get("aclfile"):
+        return set()
+    found = {name for names in map_concurrently(users_of, config.nodes) for name in names}
+    return found - {DEFAULT_USER, *lines_by_name(config.settings)}
+
+
 def acl_user_commands(lines: str, password: str) -> list[tuple[str, ...]]:
     """Return the ACL commands that define these users. The default user is reset to its defaults unless it is
     listed.
@@ -339,12 +367,14 @@ def _change_users(target: Target, settings: Mapping[str, str], selected_users: C
     if settings.get("aclfile"):
         # Users from an ACL file are loaded by the restart that `aclfile` requires.
         return []
+    lines = (
+        line for name, line in lines_by_name(settings).items() if not selected_users or name in selected_users
+    )
+    commands = acl_user_commands("\n".join(lines), settings.get("requirepass", ""))
     try:
-        commands = [
-            _with_stored_rules(command, settings)
-            for command in acl_user_commands(settings.get(USERS, ""), settings.get("requirepass", ""))
-            if not selected_users or command[2] in selected_users
-        ]
+        commands = _with_stored_rules(
+            [each for each in commands if not selected_users or each[2] in selected_users], settings
+        )
     except InputError as exc:
         return [str(exc)]
     [existing] = execute(target, [("ACL", "USERS")])
@@ -358,16 +388,18 @@ def _change_users(target: Target, settings: Mapping[str, str], selected_users: C
     return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]
 
 
-def _with_stored_rules(command: tuple[str, ...], settings: Mapping[str, str]) -> tuple[str, ...]:
-    """Rewrite `ACL SETUSER name reset ...` with the rules that `acl set` would store; raises `InputError`.
+def _with_stored_rules(commands: list[tuple[str, ...]], settings: Mapping[str, str]) -> list[tuple[str, ...]]:
+    """Give each `ACL SETUSER name reset ...` the rules that `acl set` would store; raises `InputError`.
 
     This drops rules for commands that pycluster lacks. A starting node skips such rules, but ACL SETUSER
     refuses them.
     """
-    name, *rules = command[2:]
-    if settings.get("acl-pubsub-default", "").lower() == "allchannels":
-        rules.insert(1, "allchannels")
-    return (*command[:4], *split_args(apply_user_rules({}, name, rules))[1:])
+    channels = ["allchannels"] if settings.get("acl-pubsub-default", "").lower() == "allchannels" else []
+    lines = (join_args([name, reset, *channels, *rules]) for _acl, _setuser, name, reset, *rules in commands)
+    with trial_engine({USERS: "\n".join(lines)}) as engine:
+        listed = engine.users_text().decode("utf-8", "surrogateescape")
+    stored = {name: rules for _user, name, *rules in (line.split(" ") for line in each_line(listed))}
+    return [(*command[:4], *stored[command[2]]) for command in commands]
 
 
 def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:

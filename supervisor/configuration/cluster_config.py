@@ -13,6 +13,8 @@ from pycluster.node.settings.layers import Resolved
 from pycluster.runtime.bind import main_host, parse_bind
 from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.reporting.logs import LogFormat
+from pycluster.supervisor.configuration.cluster_wide_value import ClusterWideValue
+from pycluster.supervisor.configuration.local_users import without_deleted_users
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
 from pycluster.supervisor.configuration.resolver import resolve_host
 from pycluster.supervisor.configuration.settings import (
@@ -34,14 +36,6 @@ __all__ = ["ClusterConfig", "ClusterWideValue", "NodePlan"]
 
 TLS_AUTH_CLIENTS = "tls-auth-clients"
 ANNOUNCE_HOST_OPTION = "announce-host"
-
-
-@attrs.frozen(kw_only=True)
-class ClusterWideValue:
-    """The value of a cluster-wide setting, and the cluster map version that set it."""
-
-    value: str = attrs.field(repr=False)
-    version: int
 
 
 @attrs.frozen(kw_only=True)
@@ -229,11 +223,12 @@ class ClusterConfig(Topology):
         return tuple(dict.fromkeys(name for name in names if name))
 
     def with_cluster_wide_settings(self, common: "ClusterSettings") -> Self:
-        """Return a copy with the cluster-wide settings from the cluster map."""
+        """Return a copy with the cluster-wide settings from the cluster map, and without deleted users."""
         values = {
             each.name: ClusterWideValue(value=each.value, version=each.version) for each in common.entries
         }
-        return attrs.evolve(self, common=values, common_version=common.version)
+        given = without_deleted_users(self.given, self.common, values)
+        return attrs.evolve(self, settings=given, common=values, common_version=common.version)
 
     def with_cluster_wide_change(self, given: Mapping[str, str], unset: Collection[str] = ()) -> Self:
         """Preview a change of the cluster-wide settings that is not committed yet."""

@@ -20,8 +20,6 @@ CACHE_POLICY = "cache policy"
 """The eviction policy that `--cache` implies for the sharded nodes, also on hosts without that option."""
 DATABASES_COUNT = "number of databases"
 """The value of `cluster-databases`."""
-START_MARK_PREFIX = f"{FACT_PREFIX}start of "
-"""With a user's entry name, the fact that has the version of that entry if a start has committed it."""
 
 
 def committed_facts(settings: "ClusterSettings") -> dict[str, str]:

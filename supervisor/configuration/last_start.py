@@ -5,10 +5,10 @@ from typing import Self
 
 import attrs
 
-from pycluster.cluster.map.fact_names import FACT_PREFIX
+from pycluster.cluster.map.fact_names import FACT_PREFIX, START_MARK_PREFIX
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, users_in_setting_names
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.facts import DATABASES_COUNT, START_MARK_PREFIX, Facts
+from pycluster.supervisor.configuration.facts import DATABASES_COUNT, Facts
 from pycluster.supervisor.configuration.swaps import Swaps, conflicts, outstanding
 from pycluster.supervisor.configuration.user_history import UserHistory, effective_users, resolve
 
@@ -88,6 +88,8 @@ class LastStart:
         for name in names:
             entry, rules = USER_SETTING_PREFIX + name, current.get(name, "")
             is_committed = entry in config.common or not is_cluster_wide(config, name, has_hosts=has_hosts)
+            # The map may have dropped the tombstone of a user that this host also wants to delete.
+            is_committed |= not rules and (entry in lost or entry not in self.pending)
             if is_committed and resolve(users.declared.get(name, ""), rules) == rules:
                 users = users.with_applied([name])
                 done.add(entry)

@@ -112,6 +112,8 @@ def hash_passwords(settings: Mapping[str, str]) -> dict[str, str]:
 
 def _hash_line_passwords(line: str) -> str:
     """Replace `>PASSWORD` with `#HASH` in an ACL line. An invalid line is left for the engine to reject."""
+    if not any(sign in line for sign in "><\\"):
+        return line
     try:
         name, *rules = split_args(line)
     except ValueError:

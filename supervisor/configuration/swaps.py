@@ -9,13 +9,18 @@ from typing import NamedTuple
 
 from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.local_users import horizon, is_listed, newest_version
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
 from pycluster.supervisor.errors import ConflictError
 
 
 class Swap(NamedTuple):
-    """The wanted `value` of an entry, and the version that it may replace. None and 0 stand for no entry."""
+    """The wanted `value` of an entry, and the version that it may replace.
+
+    None and 0 stand for no entry. A user without an entry has the version of the newest entry instead.
+    """
 
     base_version: int
     value: str | None
@@ -28,8 +33,14 @@ def swaps_for(
     config: ClusterConfig, values: Mapping[str, str | None], assumed: Iterable[str] = ()
 ) -> dict[str, Swap]:
     """Return the swaps that give entries these `values`, and require the `assumed` entries to keep theirs."""
-    changed = {name: Swap(_current(config, name).base_version, value) for name, value in values.items()}
-    return changed | {name: _current(config, name) for name in assumed if name not in changed}
+    newest = newest_version(config.common)
+
+    def base(name: str) -> Swap:
+        is_absent_user = name.startswith(USER_SETTING_PREFIX) and name not in config.common
+        return Swap(newest, None) if is_absent_user else _current(config, name)
+
+    changed = {name: Swap(base(name).base_version, value) for name, value in values.items()}
+    return changed | {name: base(name) for name in assumed if name not in changed}
 
 
 def outstanding(config: ClusterConfig, swaps: Swaps) -> dict[str, Swap]:
@@ -42,7 +53,7 @@ def conflicts(config: ClusterConfig, swaps: Swaps) -> list[str]:
     return [
         name
         for name, each in outstanding(config, swaps).items()
-        if _current(config, name).base_version != each.base_version
+        if _is_changed(config, name, each.base_version)
     ]
 
 
@@ -65,6 +76,14 @@ def to_change(config: ClusterConfig, swaps: Swaps) -> ChangeSettings:
 def without_facts(swaps: Swaps) -> dict[str, Swap]:
     """Return the swaps of settings and users."""
     return {name: each for name, each in swaps.items() if not name.startswith(FACT_PREFIX)}
+
+
+def _is_changed(config: ClusterConfig, name: str, base_version: int) -> bool:
+    if name in config.common or not name.startswith(USER_SETTING_PREFIX):
+        return _current(config, name).base_version != base_version
+    # The user may have been created and deleted since, if the map has dropped a newer tombstone.
+    user = name.removeprefix(USER_SETTING_PREFIX)
+    return horizon(config.common) > base_version and not is_listed(config.common, user)
 
 
 def _current(config: ClusterConfig, name: str) -> Swap:

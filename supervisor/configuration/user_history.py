@@ -7,6 +7,7 @@ A *declaration* is what the options state about one user: its complete rules, on
 and a hash or `nopass`), or its deletion (an empty string).
 """
 
+import hashlib
 from collections.abc import Collection, Mapping
 from typing import Self
 
@@ -21,6 +22,10 @@ from pycluster.supervisor.configuration.users import lines_by_name, login_rule
 USER_OPTIONS = frozenset({USERS, "requirepass"})
 SUPERSEDED_RULES_MAX = 100
 """How many earlier definitions of each user are remembered."""
+FORMER_USERS_MAX = 1_000
+"""How many users are remembered by name in addition to those that the host's options define now."""
+RETIRED_DIGESTS_MAX = 2_000
+"""How many revoked passwords and definitions of all other users are remembered."""
 _PASSWORD_ONLY_PREFIX = "resetpass "
 
 
@@ -28,10 +33,13 @@ _PASSWORD_ONLY_PREFIX = "resetpass "
 class UserHistory:
     """The users that a host was started with, and the changes since then. All keys are user names.
 
+    Only a user that options have defined can be in an earlier start command, so only such a user has a key.
+
     Attributes:
         declared: The declarations of the latest start that named each user.
         superseded: The rules that each user has had and lost since the host last started with current ones.
         revoked: The password hashes that commands have removed. Unlike `superseded`, they outlast starts.
+        retired: Digests of the newest passwords and rules that other users have lost, oldest first.
         refused: The changed declarations that would undo a newer change.
         is_inferred: An earlier release started the host, so `declared` is a guess and `superseded` has gaps.
     """
@@ -39,6 +47,7 @@ class UserHistory:
     declared: Mapping[str, str] = attrs.field(factory=dict)
     superseded: Mapping[str, list[str]] = attrs.field(factory=dict)
     revoked: Mapping[str, list[str]] = attrs.field(factory=dict)
+    retired: list[str] = attrs.field(factory=list)
     refused: list[str] = attrs.field(factory=list)
     is_inferred: bool = False
 
@@ -47,19 +56,52 @@ class UserHistory:
         superseded = self.superseded.get(name, [])
         revoked = {login for rules in superseded for login in logins(rules)} - logins(current)
         revoked.update(self.revoked.get(name, ()))
-        return bool(revoked & logins(declaration)) or resolve(declaration, current) in superseded
+        rules = resolve(declaration, current)
+        is_retired = (
+            not _digests(name, [rules, *logins(declaration) - logins(current)])
+            .keys()
+            .isdisjoint(self.retired)
+        )
+        return is_retired or bool(revoked & logins(declaration)) or rules in superseded
 
-    def after_change(self, before: Mapping[str, str], after: Mapping[str, str], by_start: set[str]) -> Self:
-        """Remember the rules that a change replaces. The mappings are results of `effective_users`."""
-        superseded, revoked = dict(self.superseded), dict(self.revoked)
-        for name in before.keys() | after.keys():
-            if (rules := before.get(name, "")) != after.get(name, ""):
+    def after_change(
+        self,
+        before: Mapping[str, str],
+        after: Mapping[str, str],
+        by_start: set[str],
+        defined: Collection[str] = (),
+    ) -> Self:
+        """Remember the rules that a change replaces.
+
+        Args:
+            before: The result of `effective_users` before the change.
+            after: That result after the change.
+            by_start: The users that a start has changed.
+            defined: The users that the host's stored options define.
+        """
+        superseded, revoked, retired = dict(self.superseded), dict(self.revoked), dict.fromkeys(self.retired)
+        current = {DEFAULT_USER, *self.declared, *defined}
+        for name in sorted(before.keys() | after.keys()):
+            rules, new = before.get(name, ""), after.get(name, "")
+            if rules == new:
+                continue
+            valid = logins(new)
+            if name in current or name in by_start or name in revoked:
                 others = (each for each in superseded.get(name, ()) if each != rules)
                 superseded[name] = [*others, rules][-SUPERSEDED_RULES_MAX:]
-                known = [*revoked.get(name, ()), *(() if name in by_start else logins(rules))]
-                valid = logins(after.get(name, ""))
+                known = [*revoked.pop(name, ()), *(() if name in by_start else logins(rules))]
                 revoked[name] = [each for each in known if each not in valid][-SUPERSEDED_RULES_MAX:]
-        return attrs.evolve(self, superseded=superseded, revoked=revoked)
+            else:
+                retired |= _digests(name, [rules, *logins(rules)])
+            for digest in _digests(name, [new, *valid]):
+                retired.pop(digest, None)
+        former = [*sorted(superseded.keys() - revoked.keys()), *revoked]
+        for name in [name for name in former if name not in current][:-FORMER_USERS_MAX]:
+            superseded.pop(name, None)
+            retired |= _digests(name, revoked.pop(name, []))
+        return attrs.evolve(
+            self, superseded=superseded, revoked=revoked, retired=[*retired][-RETIRED_DIGESTS_MAX:]
+        )
 
     def with_applied(self, names: Collection[str]) -> Self:
         """Record that these declarations are in effect.
@@ -76,6 +118,24 @@ class UserHistory:
     def without_refusals(self, names: Collection[str]) -> Self:
         """Return a copy in which these users are not refused."""
         return attrs.evolve(self, refused=[name for name in self.refused if name not in names])
+
+
+def _digests(name: str, texts: Collection[str]) -> dict[str, None]:
+    """Return the digests of a user's passwords or rules as an ordered set, skipping empty rules."""
+    encoded = (f"{name} {text}".encode(errors="surrogateescape") for text in texts if text)
+    return dict.fromkeys(hashlib.blake2b(each, digest_size=8).hexdigest() for each in encoded)
+
+
+def changed_users(before: Mapping[str, str], after: Mapping[str, str]) -> list[dict[str, str]]:
+    """Return the `effective_users` of both settings, without the other users whose lines are the same."""
+    old, new = lines_by_name(before), lines_by_name(after)
+    same = {name for name, line in old.items() if new.get(name) == line} - {DEFAULT_USER}
+    return [
+        effective_users(
+            {**settings, USERS: "\n".join(line for name, line in lines.items() if name not in same)}
+        )
+        for settings, lines in ((before, old), (after, new))
+    ]
 
 
 def effective_users(settings: Mapping[str, str]) -> dict[str, str]:

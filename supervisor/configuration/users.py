@@ -108,5 +108,5 @@ def check_no_acl_file(settings: Mapping[str, str]) -> None:
 
 def removed_users(before: str, after: str) -> list[str]:
     """Return the names of the users in `before` that are missing from `after`."""
-    names = {user_name(line) for line in each_line(after)}
-    return [name for line in each_line(before) if (name := user_name(line)) not in (*names, DEFAULT_USER)]
+    names = {DEFAULT_USER, *map(user_name, each_line(after))}
+    return [name for line in each_line(before) if (name := user_name(line)) not in names]

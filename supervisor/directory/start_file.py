@@ -67,7 +67,7 @@ def _parse(fields: Any) -> LastStart:
 
 
 def _parse_users(fields: Any) -> UserHistory:
-    fields = {"revoked": {}, **fields}
+    fields = {"revoked": {}, "retired": [], **fields}
     return UserHistory(**{each.name: fields[each.name] for each in attrs.fields(UserHistory)})
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import Any
 
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
-from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.local_users import user_versions
 from pycluster.supervisor.configuration.port_records import memcached_records
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -38,9 +38,7 @@ def node_request(
         "settings": effective_settings(config, plan),
         "settings_version": config.common_version
         or max((each.version for each in config.common.values()), default=0),
-        "user_versions": {
-            name: each.version for name, each in config.common.items() if name.startswith(USER_SETTING_PREFIX)
-        },
+        "user_versions": user_versions(config.given, config.common),
         "secret": config.secret,
         "log_format": config.log_format,
         "plain_port": plan.plain_port,

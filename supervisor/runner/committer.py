@@ -8,7 +8,7 @@ from math import inf
 import attrs
 import trio
 
-from pycluster.cluster.map.fact_names import FACT_PREFIX
+from pycluster.cluster.map.fact_names import FACT_PREFIX, START_MARK_PREFIX
 from pycluster.supervisor.changes.cluster_wide_change import (
     commit_swaps,
     unapplied_problems,
@@ -16,11 +16,11 @@ from pycluster.supervisor.changes.cluster_wide_change import (
 )
 from pycluster.supervisor.changes.description.migration import resolve_disagreements
 from pycluster.supervisor.changes.description.reconciliation import compression_to_commit, facts_to_commit
+from pycluster.supervisor.changes.user_registration import register_local_users
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import (
     DATABASES_COUNT,
-    START_MARK_PREFIX,
     Facts,
     as_entries,
     facts_among,
@@ -88,7 +88,7 @@ class Committer:
             await self._commit_backlog()
             async with self._lock:
                 await self._apply()
-            has_failed = bool(self.error or self._apply_error)
+            has_failed = not await self._register_users() or bool(self.error or self._apply_error)
             with self._idle, trio.move_on_after(delay_s if has_failed else inf):
                 await self._settings.wait_for_version(version + 1)
             # Passwords and restarts must not wait long after the quorum has returned.
@@ -182,6 +182,16 @@ class Committer:
         if error not in ("", self.error):
             log.warning("cannot commit this host's options to the cluster map yet: %s", error)
         self.error = error
+
+    async def _register_users(self) -> bool:
+        """Register this host's local users, and return whether that has succeeded."""
+        arguments = (self._tree.directory, self._tree.config, self._record.value.pending_users)
+        try:
+            await trio.to_thread.run_sync(register_local_users, *arguments, abandon_on_cancel=True)
+        except SupervisorError as exc:
+            log.debug("cannot register this host's users yet: %s", exc)
+            return False
+        return True
 
     async def _commit_with_facts(self, settings: Swaps) -> int | None:
         if not has_description(self._tree.config):

@@ -30,12 +30,15 @@ from pycluster.supervisor.changes.live_settings import (
     NodeProgress,
     apply_to_running_nodes,
     drop_node_overrides,
+    users_of_single_nodes,
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.facts import received_facts
+from pycluster.supervisor.configuration.local_users import has_missed_deletions, without_deleted_users
 from pycluster.supervisor.configuration.port_entries import names_at_port, port_entries
 from pycluster.supervisor.configuration.port_facts import setting_fact, with_port_facts
 from pycluster.supervisor.configuration.settings import describe_changes
+from pycluster.supervisor.configuration.users import lines_by_name
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.runner.children import Child
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -118,7 +121,20 @@ class SettingsSync:
             for name in before.common.keys() | after.common.keys()
             if before.common.get(name) != after.common.get(name)
         }
-        for line in describe_changes(before.settings, attrs.evolve(before, common=after.common).settings):
+        # The nodes have already deleted the users whose tombstones the map has dropped.
+        names -= {
+            name
+            for name in names - after.common.keys()
+            if name.startswith(USER_SETTING_PREFIX) and not before.common[name].value
+        }
+        if has_missed_deletions(before.common, after.common):
+            unlisted = await trio.to_thread.run_sync(users_of_single_nodes, self._tree.directory, after)
+            unlisted |= lines_by_name(before.settings).keys() - lines_by_name(after.settings).keys()
+            names |= {USER_SETTING_PREFIX + user for user in unlisted}
+        given = without_deleted_users(before.given, before.common, after.common)
+        for line in describe_changes(
+            before.settings, attrs.evolve(before, settings=given, common=after.common).settings
+        ):
             log.info("cluster-wide change: %s", line)
         for entry in port_entries(sorted(names)):
             action = "set by a client" if entry.name in after.common else "reset"

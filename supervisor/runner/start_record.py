@@ -12,7 +12,13 @@ from pycluster.runtime.user_lines import DEFAULT_USER, USERS
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.configuration.swaps import conflicts
-from pycluster.supervisor.configuration.user_history import USER_OPTIONS, effective_users, is_satisfied
+from pycluster.supervisor.configuration.user_history import (
+    USER_OPTIONS,
+    changed_users,
+    effective_users,
+    is_satisfied,
+)
+from pycluster.supervisor.configuration.users import lines_by_name
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.start_file import store_last_start
@@ -44,8 +50,9 @@ class StartRecord:
 
     def _after_change(self, before: ClusterConfig, after: ClusterConfig, record: LastStart) -> LastStart:
         if any(before.settings.get(name) != after.settings.get(name) for name in USER_OPTIONS):
-            old, new = effective_users(before.settings), effective_users(after.settings)
-            users = record.users.after_change(old, new, record.users_set_by_starts(after))
+            old, new = changed_users(before.settings, after.settings)
+            by_start, defined = record.users_set_by_starts(after), lines_by_name(before.given)
+            users = record.users.after_change(old, new, by_start, defined)
             record = attrs.evolve(record, users=users)
         for name in conflicts(after, record.pending):
             log.warning(

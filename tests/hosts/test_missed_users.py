@@ -1,13 +1,17 @@
 """A host that was down or partitioned catches up on changes to users and passwords."""
 
+import json
 import socket
 
 import pytest
 from hosts.machines import PORT, Host, wait_for_replicas
 from support.advice import wait_for_report, wait_until_resolved
+from support.users import set_users
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
+from pycluster.cluster.map.deleted_users import TOMBSTONES_MAX
+from pycluster.cluster.map.fact_names import REGISTERED_HOST_PREFIX
 
 USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
 
@@ -71,6 +75,41 @@ def test_revoked_credentials_cannot_read_newer_data_on_a_returning_host(
     assert [each.execute("PING") for each in revoked] == ["", ""]
     assert not any(Session(second, login).is_authenticated for login in ("two", "bob b"))
     assert earlier[0].execute("PING") == "+PONG"
+
+
+@pytest.mark.extended("test_hosts_have_exactly_the_users_of_the_model")
+@pytest.mark.without("user", reason="the test replaces the list of users")
+def test_host_that_missed_dropped_tombstones_revives_no_user(lan: Lan, hosts: tuple[Host, ...]) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one", *USERS)
+    second.join(first)
+    wait_for_replicas(first, 1)
+    first.cli.succeed("acl", "set", "ada", "on", ">a", "~*", "+@all")
+    assert Session(second, "one").execute("ACL SETUSER eve on >e") == "+OK"
+    assert Session(second, "one").execute("CONFIG REWRITE") == "+OK"
+    marker = REGISTERED_HOST_PREFIX + second.host_id
+    wait_until(lambda: first.cluster_map.settings.find(marker), "the host to register its users")
+    second.cli.succeed("down")
+    wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
+    first.cli.succeed("acl", "set", "dan", "on", ">d")
+    first.cli.succeed("acl", "delete", "ada", "bob", "dan")
+    set_users(first.cli, {f"temporary{number}": "" for number in range(TOMBSTONES_MAX + 1)})
+    first.cli.succeed("config", "set", "hz", "20")
+    assert not any(first.cluster_map.settings.find(f"user {name}") for name in ("ada", "bob", "dan"))
+    assert Session(first, "one").execute("SET key later") == "+OK"
+
+    with lan.isolate(second.machine):
+        second.cli.run("up", "--detach", *USERS, "--user", "dan on >d")
+        revoked, unchanged = [Session(second, "ada a"), Session(second, "bob b")], Session(second, "cy c")
+        assert all(each.is_authenticated for each in revoked)
+        second.cli.kill_supervisor()
+    wait_until(lambda: _has_caught_up(unchanged, revoked), "the host to catch up")
+    second.cli.run("up", "--detach")
+    wait_for_report(second.cli, "status", lambda output: "could undo a newer change" in output)
+    second.cli.succeed("down")
+    second.cli.run("up", "--detach", *USERS)
+    assert json.loads(second.cli.succeed("acl", "list", "--json")).keys() == {"default", "cy"}
+    assert not any(f"{name} " in second.directory.config_file.read_text() for name in ("ada", "bob", "dan"))
 
 
 def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:

@@ -8,6 +8,7 @@ from pycluster.client import Cluster
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
+from pycluster.supervisor.changes.checks.user_limits import check_restored_users
 from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -55,14 +56,19 @@ class UserRestorer:
         if lines and (path := self._plan.path) is not None:
             with control.require_supervisor(path, "its users and settings cannot be changed"):
                 control.request(open_cluster(path)[0].control_socket, {"t": "Ping"})
-        return [adapted for line in lines if (adapted := self._adapt_user(client, line))]
+        directory = self._cluster_without_acl_file() if lines else None
+        adapted = (self._adapt_user(client, line, is_cluster_wide=bool(directory)) for line in lines)
+        lines = [line for line in adapted if line]
+        if lines and directory:
+            check_restored_users(directory, _entries(lines))
+        return lines
 
     def apply(self, client: Cluster[bytes], users: Sequence[str]) -> None:
         """Create or replace the users."""
         if users and (directory := self._cluster_without_acl_file()):
-            given = {USER_SETTING_PREFIX + user_name(line): _stored_rules(line) for line in users}
+            given = _entries(users)
             for line in change_cluster_settings(
-                directory, lambda common: ChangeSettings(since=common.version, given=given)
+                directory, lambda common: ChangeSettings(since=common.version, given=given, is_restore=True)
             ):
                 self._report(line)
         elif users and not set_users(client, users):
@@ -92,12 +98,12 @@ class UserRestorer:
         directory, config = open_cluster(self._plan.path)
         return None if config.settings.get("aclfile") else directory
 
-    def _adapt_user(self, client: Cluster[bytes], line: str) -> str:
+    def _adapt_user(self, client: Cluster[bytes], line: str, *, is_cluster_wide: bool) -> str:
         """Return a user's line as the target accepts it, or record a failure and return an empty string."""
         line, removed = without_unknown_rules(client, line)
         name, *rules = split_on_spaces(line)
         problem = ""
-        if self._cluster_without_acl_file() is None:
+        if not is_cluster_wide:
             problem = acl_rule_error(client, name, rules)
         else:
             try:
@@ -110,6 +116,11 @@ class UserRestorer:
         if removed:
             self._warn(f"user {name}: skipped rules for unknown commands: {join_truncated(removed)}")
         return line
+
+
+def _entries(lines: Sequence[str]) -> dict[str, str]:
+    """Return the cluster map entries of these users."""
+    return {USER_SETTING_PREFIX + user_name(line): _stored_rules(line) for line in lines}
 
 
 def _stored_rules(line: str) -> str:

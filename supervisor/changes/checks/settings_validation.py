@@ -10,6 +10,7 @@ from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_se
 from pycluster.supervisor.changes.checks.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.changes.checks.machine import memory_warnings
 from pycluster.supervisor.changes.checks.open_files import max_clients_for_fd_limit
+from pycluster.supervisor.changes.checks.user_limits import check_user_count
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING, check_node_limit
@@ -70,6 +71,7 @@ def check_change(
     if users_in_setting_names([*given, *unset]):
         check_no_acl_file(config.settings)
     after = config.with_cluster_wide_change(given, unset)
+    check_user_count(config.settings, after.settings)
     check_combination(after.settings)
     _check_port_entries(directory, after, given)
     if POLICY_SETTING not in names_of_settings([*given, *filter(is_port_entry, unset)]):

@@ -21,7 +21,7 @@ from pycluster.supervisor.configuration.settings import merge_partial_settings
 from pycluster.supervisor.configuration.swaps import Swap, swaps_for
 from pycluster.supervisor.configuration.user_history import USER_OPTIONS, declarations
 from pycluster.supervisor.configuration.user_rules import merged_rules
-from pycluster.supervisor.configuration.users import default_user_rules, login_rule
+from pycluster.supervisor.configuration.users import default_user_rules, lines_by_name, login_rule
 
 BUS_SETTINGS = frozenset({*UNIFORM_SETTINGS, *FAILOVER_SETTINGS})
 """Settings that may also affect the bus, which only reads them at startup."""
@@ -78,12 +78,17 @@ def _changed_users(config: ClusterConfig, given: Mapping[str, str], *, has_hosts
         rules.setdefault(DEFAULT_USER, []).extend(["resetpass", login_rule(given["requirepass"])])
     if not has_hosts:
         rules = {name: each for name, each in rules.items() if USER_SETTING_PREFIX + name in config.common}
-    users = {name: merged_rules(config.settings, name, each) for name, each in rules.items()}
-    existing = {name for name, *_rules in _parse_users(config.settings.get(USERS, ""))}
+    lines = lines_by_name(config.settings)
+    existing = {*lines}
+
+    def merged(name: str, added: list[str]) -> str:
+        return merged_rules({**config.settings, USERS: lines.get(name, "")}, name, added)
+
+    users = {name: merged(name, each) for name, each in rules.items()}
     changed = {
         name: each
         for name, each in users.items()
-        if name not in {*existing, DEFAULT_USER} or each != merged_rules(config.settings, name, [])
+        if not (name in existing or name == DEFAULT_USER) or each != merged(name, [])
     }
     if USERS in given:
         # `up --user` lists all users that `up` manages, so omitted users are deleted. The default user

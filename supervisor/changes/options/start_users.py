@@ -9,6 +9,7 @@ import attrs
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, with_password
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.last_start import LastStart, is_cluster_wide
+from pycluster.supervisor.configuration.local_users import horizon
 from pycluster.supervisor.configuration.swaps import swaps_for, without_facts
 from pycluster.supervisor.configuration.user_history import (
     USER_OPTIONS,
@@ -81,14 +82,21 @@ def plan_start_users(
 def join_user_notes(config: ClusterConfig, inherited: Mapping[str, str], history: UserHistory) -> list[str]:
     """Warn if a joining host's options give it other users than the contacted host's `inherited` settings."""
     current = effective_users(inherited) if history.declared else {}
-    return [
-        f"warning: user {name} has another password or other rules on this host than on the other hosts; "
-        "set it on all hosts with `acl set`"
-        for name, declaration in history.declared.items()
-        if not (
-            USER_SETTING_PREFIX + name in config.common or is_satisfied(declaration, current.get(name, ""))
-        )
-    ]
+    kept, notes = {DEFAULT_USER, *lines_by_name(config.given)}, []
+    for name, declaration in history.declared.items():
+        if USER_SETTING_PREFIX + name in config.common:
+            continue
+        if name not in kept:
+            notes.append(
+                f"warning: user {name} was not created, because the cluster may have deleted it; "
+                "create it with `acl set`"
+            )
+        elif not is_satisfied(declaration, current.get(name, "")):
+            notes.append(
+                f"warning: user {name} has another password or other rules on this host than on the other "
+                "hosts; set it on all hosts with `acl set`"
+            )
+    return notes
 
 
 def config_file_user_notes(path: Path, config: ClusterConfig, given: Mapping[str, str]) -> list[str]:
@@ -115,7 +123,8 @@ def _merge(
             continue
         # Even an outdated password is safer than none.
         is_forced = adds_password and not is_cluster_wide(before, name, has_hosts=has_hosts)
-        has_unknown_past = history.is_inferred and entry in before.common
+        may_be_deleted = not rules and horizon(before.common) > 0
+        has_unknown_past = history.is_inferred and (entry in before.common or may_be_deleted)
         if is_in_effect:
             history = history.with_applied([name])
         elif not (is_forced or is_changed):

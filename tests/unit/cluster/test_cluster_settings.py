@@ -12,9 +12,9 @@ from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.consensus.recovery import state_without_lost_hosts
 from pycluster.cluster.map.changes import AddHost, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
-from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX
 from pycluster.cluster.map.delta import apply_delta, compute_delta
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
+from pycluster.cluster.map.setting_limits import SETTINGS_BYTES_MAX
 from pycluster.cluster.messages.local import (
     VERSION_WITH_SETTINGS,
     BusStatusRequest,
@@ -71,8 +71,8 @@ def test_change_based_on_outdated_settings_is_rejected() -> None:
     [
         (ChangeSettings(since=0, taken_back=("hz",)), "hz is not set"),
         (
-            ChangeSettings(since=0, given={"eviction-protect": "x" * SETTINGS_LENGTH_MAX}),
-            f"at most {SETTINGS_LENGTH_MAX} characters",
+            ChangeSettings(since=0, given={"eviction-protect": "x" * SETTINGS_BYTES_MAX}),
+            f"the settings size limit is {SETTINGS_BYTES_MAX} bytes",
         ),
     ],
 )

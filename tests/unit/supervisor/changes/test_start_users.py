@@ -7,12 +7,12 @@ import pytest
 import trio
 from unit.supervisor.planning import TWO_HOSTS, observation
 
+from pycluster.cluster.map.fact_names import START_MARK_PREFIX
 from pycluster.supervisor.changes.options.start_users import join_user_notes
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, ClusterWideValue
-from pycluster.supervisor.configuration.facts import START_MARK_PREFIX
 from pycluster.supervisor.configuration.user_history import (
     SUPERSEDED_RULES_MAX,
     UserHistory,
@@ -209,7 +209,7 @@ def test_corrupt_history_is_an_error(host: Host) -> None:
 def test_history_is_bounded() -> None:
     history = UserHistory()
     for number in range(2 * SUPERSEDED_RULES_MAX):
-        history = history.after_change({"bob": f"on ~{number}"}, {}, set())
+        history = history.after_change({"bob": f"on ~{number}"}, {}, set(), ["bob"])
     assert len(history.superseded["bob"]) == SUPERSEDED_RULES_MAX
 
 
