@@ -73,6 +73,7 @@ class PersistenceTracker:
         self._had_persistence = is_written_with_persistence(self._snapshot)
 
     def _move_files(self) -> list[Path]:
+        # This blocks the event loop, because a crash must not restore these files after further writes.
         # The newer file moves last, so that a crash in between cannot expose even older data.
         names = [self._aof.name, self._snapshot.name]
         if is_aof_newer(self._engine, self._snapshot):

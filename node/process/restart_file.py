@@ -49,6 +49,7 @@ class RestartFile:
         # Until then, the next start needs the file, even after a crash.
         await wait_until_primary_or_synced(self._engine, self._shard_state)
         settings = self._engine.config_get("*")
+        # A thread could delete or replace a newer snapshot, so these calls block the event loop.
         try:
             if settings["appendonly"] == "yes":
                 await self._turns.wait_until(lambda: not self._engine.is_aof_base_missing)

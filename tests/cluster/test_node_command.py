@@ -115,6 +115,7 @@ def test_logfile_and_log_format_apply_and_survive_log_rotation(tmp_path: Path) -
     with running([*pycluster(), *args], stderr=subprocess.PIPE) as process:
         with redis.Redis(port=port, retry=Retry(ExponentialBackoff(cap=0.2), retries=100)) as client:
             assert client.ping()
+            wait_until(lambda: "listening" in log_file.read_text(), "the first line")
             # Rename the log as logrotate does. The engine's own lines must also go to the new file.
             old = log_file.rename(tmp_path / "node.log.1")
             home.rmdir()
