@@ -23,7 +23,7 @@ def test_sockets_and_data_are_inaccessible_to_other_users(command_line: CommandL
     wait_until((folder / "relay.sock").exists, "the relay's startup")
     # The bus deletes temporary files shortly after the start.
     with suspended_cluster(folder):
-        modes = {entry.name: entry.lstat().st_mode for entry in folder.iterdir()}
+        modes = {entry.name: entry.stat().st_mode for entry in folder.iterdir()}
     sockets = [name for name, mode in modes.items() if stat.S_ISSOCK(mode)]
     assert {"bus.sock", "relay.sock", "supervisor.sock", f"node-{port}.sock"} <= set(sockets)
     assert {stat.S_IMODE(modes[name]) for name in sockets} == {0o600}
