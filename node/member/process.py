@@ -131,7 +131,7 @@ async def serve_member(
     if export is not None:
         export.on_change = shard_state.report_state_change
     replication.stand_by()
-    view_saver = ViewSaver(spec.directory)
+    view_saver = ViewSaver(spec.directory, origin.save)
     import_link = ImportCapableLink(replication)
     switch_notifier = SwitchMasterNotifier(
         spec.node_id, engine, partial(master_names, engine), client_independent_address

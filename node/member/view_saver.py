@@ -1,6 +1,7 @@
 """Saves the latest view in the node's directory, for recovery if the bus loses its state."""
 
 import logging
+from collections.abc import Callable
 from pathlib import Path
 
 import trio
@@ -21,10 +22,14 @@ DELAY_MS_MAX = 10_000
 
 
 class ViewSaver:
-    """Writes views one at a time in a thread, so that a slow disk does not delay requests."""
+    """Writes views one at a time in a thread, so that a slow disk does not delay requests.
 
-    def __init__(self, directory: Path) -> None:
+    `save_origin` runs before each write, and persists the node's moves between shards.
+    """
+
+    def __init__(self, directory: Path, save_origin: Callable[[], None]) -> None:
         self._directory = directory
+        self._save_origin = save_origin
         self._saved_epoch = -1
         self._newest: CachedView | None = None
         self._wake = trio.Event()
@@ -52,6 +57,7 @@ class ViewSaver:
                 self._write(self._newest.view)
 
     def _write(self, view: ClusterView) -> None:
+        self._save_origin()
         try:
             save_view(self._directory, view)
         except OSError as exc:

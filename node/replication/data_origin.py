@@ -32,6 +32,7 @@ class DataOrigin:
 
     def __init__(self, directory: Path, stored: StoredData | None, shard_id: ShardId | None = None) -> None:
         self._path = directory / MOVE_RECORD_FILE_NAME
+        self._record = self._saved_record = b""
         moved = _read_move_record(self._path)
         self._former_shards = set() if moved is None else set(moved.former_shards)
         stored_shard_id = "" if stored is None else stored.shard_id
@@ -60,14 +61,24 @@ class DataOrigin:
         if self.is_foreign:
             self._set_foreign(is_foreign=False)
 
-    def _set_foreign(self, *, is_foreign: bool) -> None:
-        # Persist the change before it is reported. It is rare enough for a blocking write.
-        self.is_foreign = is_foreign
-        record = {"whole_unix_ms": -1 if is_foreign else clock.unix_ms(), "left": sorted(self._former_shards)}
+    def save(self) -> None:
+        """Write the record of moves if it has changed. Blocks, and may run in another thread.
+
+        Call this before a view is saved. Until then, a restart detects the move from the older saved view.
+        """
+        if (record := self._record) == self._saved_record:
+            return
         try:
-            replace_file(self._path, json.dumps(record).encode())
+            replace_file(self._path, record)
         except OSError as exc:
             log.error("cannot write %s: %s", self._path, exc)
+        else:
+            self._saved_record = record
+
+    def _set_foreign(self, *, is_foreign: bool) -> None:
+        self.is_foreign = is_foreign
+        record = {"whole_unix_ms": -1 if is_foreign else clock.unix_ms(), "left": sorted(self._former_shards)}
+        self._record = json.dumps(record).encode()
 
 
 def former_shards(directory: Path) -> frozenset[ShardId]:

@@ -102,9 +102,9 @@ class NodeHarness:
             if written_ms is None
             else StoredData("dump.rdb", directory / "dump.rdb", position, written_ms)
         )
-        origin = DataOrigin(directory, stored, saved_shard_id)
+        self.origin = DataOrigin(directory, stored, saved_shard_id)
         self.link = FakeLink()
-        self.shard_state = ShardState(self.engine, self.link, TurnNotifier(), origin, written_ms)
+        self.shard_state = ShardState(self.engine, self.link, TurnNotifier(), self.origin, written_ms)
         self.shard_state._is_loaded = True
 
     def report(self) -> ReplicationState:
@@ -117,11 +117,13 @@ class NodeHarness:
         self.shard_state.apply_shard_entry(1, PRIMARY_RUN_ID, ())
         self.engine.link, self.link.linked_run_id = "down", None
         self.shard_state.handle_role(shard_id, is_primary=is_primary)
+        self.origin.save()
 
     def sync(self, run_id: str = PRIMARY_RUN_ID) -> None:
         """Complete a sync with the primary."""
         self.engine.link, self.link.linked_run_id = "up", run_id
         self.shard_state.report_state_change()
+        self.origin.save()
 
 
 def test_data_from_a_previous_shard_is_not_reported_until_resync(tmp_path: Path) -> None:
@@ -174,6 +176,15 @@ def test_node_moved_while_down_reports_no_data_for_its_new_shard(tmp_path: Path)
     assert node.report() == ReplicationState(entry_version=1)
     node.sync()
     assert node.report().keys_count == 3
+
+
+def test_move_needs_no_disk_and_is_detected_after_a_crash(tmp_path: Path) -> None:
+    node = NodeHarness(tmp_path, 1, saved_shard_id=SHARD, shard_id=SHARD)
+    node.shard_state.handle_role(OTHER_SHARD, is_primary=False)
+    assert not any(tmp_path.iterdir())
+    restarted = NodeHarness(tmp_path, 1, saved_shard_id=SHARD, shard_id=SHARD)
+    restarted.assign(OTHER_SHARD)
+    assert restarted.report() == ReplicationState(entry_version=1)
 
 
 def test_origin_file_is_not_written_for_an_unmoved_node(

@@ -11,7 +11,8 @@ from pycluster.shared_state.view_file import load_view
 
 
 async def test_newest_view_is_saved_on_shutdown(tmp_path, mock_clock):
-    saver, view = ViewSaver(tmp_path), planned_view()
+    seen_by_origin = []
+    saver, view = ViewSaver(tmp_path, lambda: seen_by_origin.append(load_view(tmp_path))), planned_view()
     newest = attrs.evolve(view, current_epoch=view.current_epoch + 1)
     async with trio.open_nursery() as tasks:
         tasks.start_soon(saver.run)
@@ -21,3 +22,4 @@ async def test_newest_view_is_saved_on_shutdown(tmp_path, mock_clock):
         assert load_view(tmp_path) is None
         tasks.cancel_scope.cancel()
     assert load_view(tmp_path) == newest
+    assert seen_by_origin == [None], "the moves must be saved before the view"
