@@ -13,7 +13,7 @@ from simulation.slot_writers import SlotWriters
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.peers import Accepted, Ballot, Promise
+from pycluster.cluster.messages.peers import Accepted, Ballot, HeartbeatReply, Promise
 from pycluster.cluster.view import ShardId
 from pycluster.runtime.frames import FRAME_BYTES_MAX
 
@@ -128,7 +128,13 @@ class Invariants:
                 self.handle_cluster_map(acceptor_state.accepted)
 
     def handle_message(self, sender: HostId, receiver: HostId, message: object) -> None:
-        """S6: no voter breaks a promise. S7: message queues and message sizes are bounded."""
+        """S6: no voter breaks a promise, or reports on a map that a restart would make it forget. S7: message
+        queues and message sizes are bounded.
+        """
+        if isinstance(message, HeartbeatReply):
+            accepted = self.world.hosts[sender].disk.acceptor_state.accepted
+            if message.report.version > accepted.version:
+                raise InvariantViolationError(f"S6: voter {sender[-2:]} reports on a map that is not durable")
         if isinstance(message, Promise | Accepted):
             known = self.promised.get(sender)
             if known is not None and message.ballot < known:

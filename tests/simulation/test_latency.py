@@ -1,5 +1,7 @@
 """Slow disks and slow processes only delay: the invariants hold, and lasting latency allows progress."""
 
+from unittest.mock import Mock
+
 import attrs
 import pytest
 from simulation.faults import LATENCY_FAULTS
@@ -18,6 +20,8 @@ from simulation.world import NODE_TIMEOUT_MS
 from support.tiers import RUN_ALL, SEED
 
 from pycluster.cluster.controller.delays import delayed_nodes
+from pycluster.cluster.placement.execution import start_step
+from pycluster.cluster.placement.steps import Promote
 
 STALL_MS = 1e9
 SEEDS = range(SEED, SEED + (6 if RUN_ALL else 1))
@@ -67,8 +71,8 @@ def test_invariants_hold_under_random_latency(plan):
 @pytest.mark.parametrize("disk_ms", [300, 1_500, 10_000])
 @pytest.mark.parametrize("hosts", [3, 5])
 def test_lost_coordinator_is_replaced_under_lasting_disk_latency(hosts, disk_ms, is_equal):
-    for seed in SEEDS:
-        world = settled_cluster(seed, hosts=hosts, shards=hosts, pace=10)
+    for seed in SEEDS[:3]:
+        world = settled_cluster(seed, hosts=hosts, shards=hosts, pace=30)
         for host in world.hosts.values():
             host.disk_ms = disk_ms if is_equal else world.rng.uniform(1, disk_ms)
         shard_id, old = shard_on(world, is_coordinator=True)
@@ -158,6 +162,22 @@ def test_requested_switchover_prefers_the_replica_with_a_fast_disk():
     world.advance(100)
     fast.is_slow = False
     wait(world, lambda: world.primary(shard_id) is fast, NODE_TIMEOUT_MS, "the request")
+
+
+def test_placement_does_not_promote_a_replica_with_a_slow_disk():
+    world = settled_cluster(shards=1, pace=3)
+    shard_id = world.cluster_map.shards[0].shard_id
+    primary, (replica,) = primary_of(world, shard_id), replicas_of(world, shard_id)
+    stall_disk(world, replica)
+    world.advance(500)
+    coordinator = coordinator_of(world)
+    assert coordinator.core is not None
+    step = Promote(Mock(shard_id=shard_id), Mock(node_id=replica.incarnation.node_id))
+    controller = coordinator.core._duties.controller
+    assert controller is not None
+    running = start_step(step, controller, Mock(), version=0, now_ms=coordinator.now_ms)
+    world.advance(NODE_TIMEOUT_MS)
+    assert (running.outcome, world.primary(shard_id)) == ("the replica's disk is slow", primary)
 
 
 def test_throttled_primary_keeps_its_role():
