@@ -72,12 +72,16 @@ impl AofStartupJob {
         let Core { keyspace, server, .. } = core;
         server.skip_unreplicated_changes(keyspace);
         let (fsync, offset) = (server.config.aof.fsync, server.stream.log.end());
-        server.persistence.aof.start(directory, false, fsync, offset).map_err(StartError::Open)?;
+        let is_exclusive = directory.manifest().has_no_foreign_writes();
+        server.persistence.aof.resume(directory, fsync, offset).map_err(StartError::Open)?;
         server.update_stream_enabled(keyspace);
         server.set_aof_timestamp();
         server.persistence.aof.compression = Some(self.load.was_compressed);
         server.persistence.aof.set_compression(&server.stream.log, server.config.value_compression);
         server.persistence.aof.write_file_header(server.replication_info(keyspace), server.stream_db());
+        if !is_exclusive {
+            server.persistence.aof.mark_exclusive();
+        }
         Ok(())
     }
 
@@ -126,7 +130,8 @@ pub(crate) fn reload_aof(core: &mut Core) -> Result<(), StartError> {
     let Core { keyspace, server, .. } = core;
     aof::abort_rewrite(keyspace, server);
     cancel_snapshot(keyspace, server, Purpose::Save);
-    server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
+    stop_aof(core);
+    let Core { keyspace, server, .. } = core;
     let expiry_mode = keyspace.expiry_mode;
     keyspace.clear_for_reload();
     server.scripting.libraries.clear();
@@ -135,9 +140,10 @@ pub(crate) fn reload_aof(core: &mut Core) -> Result<(), StartError> {
     result
 }
 
-/// Flushes and fsyncs the AOF, then stops appending.
+/// Stops appending, and blocks until the AOF is written and fsynced.
 pub(crate) fn stop_aof(core: &mut Core) {
     let Core { keyspace, server, .. } = core;
-    server.persistence.aof.cancel_task();
-    server.persistence.aof.flush_and_stop(&server.stream.log, server.replication_info(keyspace));
+    server.persistence.aof.cancel_rewrite();
+    server.persistence.aof.stop(&server.stream.log, server.replication_info(keyspace));
+    server.persistence.aof.drain(&server.stream.log);
 }

@@ -214,7 +214,8 @@ impl Reactor {
             read: !session.flags.intersects(SessionFlags::INPUT_CLOSED | SessionFlags::CLOSE_AFTER_REPLY)
                 && (session.waiting == WaitReason::No
                     || session.waiting.needs_socket_reads()
-                    || client.input_bytes() < BUFFERED_INPUT_BYTES_MAX),
+                    || (client.input_bytes() < BUFFERED_INPUT_BYTES_MAX
+                        && !session.flags.contains(SessionFlags::PRIMARY))),
             // Deferred replies do not count: they are sent when released, not when the socket becomes
             // writable.
             write: client.sendable_bytes() > 0

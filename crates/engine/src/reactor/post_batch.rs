@@ -64,6 +64,7 @@ impl Reactor {
     fn append_to_aof(&mut self, core: &mut Core) -> io::Result<()> {
         core.rewrite_if_scheduled();
         core.server.flush_aof_if_due();
+        core.server.apply_aof_backpressure(&mut core.keyspace);
         if !self.watches_aof
             && let Some(fd) = core.server.persistence.aof.event_fd()
         {

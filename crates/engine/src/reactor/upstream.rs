@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use pycluster_commands::dispatch;
 use pycluster_resp::{Progress, RequestLimits};
 use pycluster_server::Core;
-use pycluster_server::clients::{Admission, Client, SessionFlags};
+use pycluster_server::clients::{Admission, Client, SessionFlags, WaitReason};
 use pycluster_server::replication::{
     FullSyncError, Handshake, ReplicationEvent, ZERO_COPY_BYTES_MIN, is_extended_command,
 };
@@ -60,6 +60,10 @@ impl Reactor {
         core: &mut Core,
         client: &mut Client,
     ) -> Result<(), ConnectionClosed> {
+        if core.server.is_upstream_paused() {
+            client.session.waiting = WaitReason::Pause;
+            return Ok(());
+        }
         let mut buffer = std::mem::take(&mut self.read_buffer);
         let mut result = Ok(0);
         for _ in 0..READS_PER_EVENT_MAX {

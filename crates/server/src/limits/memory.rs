@@ -292,7 +292,7 @@ fn outgoing_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
         + server.persistence.snapshots.pending_bytes()
         + server.pending_export_bytes()
         + server.stream.log.len().saturating_sub(backlog_bytes_max(server))
-        + server.persistence.aof.stats().queued_bytes
+        + server.persistence.aof.queued_bytes()
 }
 
 /// Frees lazily deleted data and the keys of foreign slots, then evicts keys, until usage is within the limit

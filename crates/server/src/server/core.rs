@@ -5,6 +5,7 @@ use pycluster_store::keyspace::Keyspace;
 use pycluster_system::clock::Now;
 
 use super::Server;
+use crate::clients::WritePause;
 use crate::cluster::ownership::Topology;
 
 /// All state that commands operate on.
@@ -33,7 +34,7 @@ impl Core {
         server.end_export_of_lost_slots(keyspace);
         server.reconcile_foreign_slots(keyspace);
         server.advance_subscription_moves(keyspace);
-        if server.waiting.pauses.are_slots_paused() {
+        if server.waiting.pauses.writes.intersects(WritePause::SLOT_MIGRATION | WritePause::DISK) {
             // Wake paused clients, so that those whose slots have moved are redirected.
             server.waiting.pauses.wake_clients(&mut server.clients, keyspace);
         }

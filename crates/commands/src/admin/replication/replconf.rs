@@ -133,6 +133,8 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     let end = call.server.stream.log.end();
     link.acknowledged = link.acknowledged.max(acknowledged.unwrap_or(0).min(end));
     link.fsynced = link.fsynced.max(synced.unwrap_or(0).min(end));
+    let deferred = &mut call.server.waiting.deferred;
+    deferred.fsynced_on_replica = deferred.fsynced_on_replica.max(link.fsynced);
     link.is_indexing = is_indexing;
     link.last_seen_us = call.now.monotonic_us;
     link.acknowledged_us = Some(call.server.replication.progress.now_us());

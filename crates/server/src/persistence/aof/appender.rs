@@ -1,70 +1,163 @@
-//! All-or-nothing appends to a file.
+//! An incremental file with its queue of chunks, which are appended completely or not at all.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use super::messages::Chunk;
+use crate::persistence::disk::LatencyGauge;
+
+/// Up to this total size, coalescing chunks is cheaper than one system call per chunk.
+const COALESCE_BYTES_MAX: usize = 64 << 10;
 
 /// The file operations that appending needs. Tests substitute a fake disk.
-pub(super) trait AppendTarget: Send {
+pub(super) trait AppendTarget: Send + Sync {
     /// Writes at `offset` and returns the number of bytes written, which may be fewer than requested.
-    fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize>;
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
     /// Makes all written bytes durable (`fdatasync`).
-    fn sync(&mut self) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
     /// Truncates the file to `length`.
-    fn truncate(&mut self, length: u64) -> io::Result<()>;
+    fn truncate(&self, length: u64) -> io::Result<()>;
 }
 
 impl AppendTarget for File {
-    fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         FileExt::write_at(self, bytes, offset)
     }
 
-    fn sync(&mut self) -> io::Result<()> {
+    fn sync(&self) -> io::Result<()> {
         self.sync_data()
     }
 
-    fn truncate(&mut self, length: u64) -> io::Result<()> {
+    fn truncate(&self, length: u64) -> io::Result<()> {
         self.set_len(length)
     }
 }
 
-/// An open file that supports all-or-nothing appends.
-pub(super) struct Appender {
-    target: Box<dyn AppendTarget>,
+/// A file that the writer thread appends to while the sync thread fsyncs it.
+pub(super) type SharedFile = Arc<dyn AppendTarget>;
+
+/// The end of a chunk: the file's length there, and the stream offset.
+#[derive(Clone, Copy)]
+pub(super) struct SyncPoint {
     length: u64,
-    /// Length of the prefix that is known to be durable.
-    synced: u64,
-    /// The file has invalid bytes beyond `length`, which must be truncated before the next append.
-    torn: bool,
+    pub offset: u64,
+}
+
+/// An open file with the chunks that it still needs.
+pub(super) struct Appender {
+    file: SharedFile,
+    written: SyncPoint,
+    /// The end of the last successful fsync.
+    synced: SyncPoint,
+    /// The file has invalid bytes beyond `written`, which must be truncated before the next append.
+    is_torn: bool,
+    is_damaged: bool,
+    unwritten: VecDeque<Arc<Chunk>>,
+    /// The last written chunks, which are kept until they are durable, and their total size.
+    retained: VecDeque<Arc<Chunk>>,
+    retained_bytes: u64,
 }
 
 impl Appender {
-    /// Wraps a file whose first `length` bytes are already durable.
-    pub(super) fn new(target: Box<dyn AppendTarget>, length: u64) -> Self {
-        Self { target, length, synced: length, torn: false }
+    /// Wraps a file whose first `length` bytes are already durable and end at stream offset `offset`.
+    pub(super) fn new(file: SharedFile, length: u64, offset: u64) -> Self {
+        let (point, (unwritten, retained)) = (SyncPoint { length, offset }, Default::default());
+        Self {
+            file,
+            written: point,
+            synced: point,
+            is_torn: false,
+            is_damaged: false,
+            unwritten,
+            retained,
+            retained_bytes: 0,
+        }
+    }
+
+    pub(super) fn file(&self) -> SharedFile {
+        Arc::clone(&self.file)
     }
 
     pub(super) fn len(&self) -> u64 {
-        self.length
+        self.written.length
     }
 
-    /// Returns true if some bytes have not been fsynced.
-    pub(crate) fn is_dirty(&self) -> bool {
-        self.synced < self.length
+    pub(super) fn written(&self) -> SyncPoint {
+        self.written
+    }
+
+    /// Returns true if all chunks have been written.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.unwritten.is_empty()
+    }
+
+    /// Returns true if some written bytes have not been fsynced.
+    pub(super) fn is_dirty(&self) -> bool {
+        self.synced.length < self.written.length
+    }
+
+    /// Returns true if a failed fsync may have left a hole. No later part of the file counts as durable.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    pub(super) fn push(&mut self, chunk: Arc<Chunk>) {
+        self.unwritten.push_back(chunk);
+    }
+
+    /// Writes the queued chunks. With `retains`, they stay in memory until they are durable.
+    ///
+    /// # Errors
+    /// Returns any I/O error. The failed chunk and all later chunks stay queued.
+    pub(super) fn flush(&mut self, retains: bool, latency: &LatencyGauge) -> io::Result<()> {
+        if !retains {
+            self.retained.clear();
+            self.retained_bytes = 0;
+        }
+        while let Some(first) = self.unwritten.front().cloned() {
+            // If the coalesced write fails, a single chunk may still fit.
+            let coalesced =
+                self.coalesce().filter(|(bytes, _)| latency.measure(|| self.append(bytes)).is_ok());
+            let count = match coalesced {
+                Some((_, count)) => count,
+                None => latency.measure(|| self.append(&first.bytes)).map(|()| 1)?,
+            };
+            for chunk in self.unwritten.drain(..count) {
+                self.written.offset = chunk.end;
+                if retains {
+                    self.retained_bytes += chunk.bytes.len() as u64;
+                    self.retained.push_back(chunk);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins the leading small chunks, if there are several. Returns their bytes and their number.
+    fn coalesce(&self) -> Option<(Vec<u8>, usize)> {
+        let mut total_bytes = 0;
+        let fits = |chunk: &&Arc<Chunk>| {
+            total_bytes += chunk.bytes.len();
+            total_bytes <= COALESCE_BYTES_MAX
+        };
+        let parts: Vec<&[u8]> =
+            self.unwritten.iter().take_while(fits).map(|chunk| &chunk.bytes[..]).collect();
+        (parts.len() > 1).then(|| (parts.concat(), parts.len()))
     }
 
     /// Appends `bytes`. A partial write is rolled back by truncating the file.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
-    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.torn {
-            self.target.truncate(self.length)?;
-            self.torn = false;
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let length = self.written.length;
+        if self.is_torn {
+            self.file.truncate(length)?;
+            self.is_torn = false;
         }
         let mut at = 0;
         while at < bytes.len() {
-            let error = match self.target.write_at(&bytes[at..], self.length + at as u64) {
+            let error = match self.file.write_at(&bytes[at..], length + at as u64) {
                 Ok(0) => io::ErrorKind::WriteZero.into(),
                 Ok(count) => {
                     at += count;
@@ -73,37 +166,40 @@ impl Appender {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
-            self.torn = at > 0 && self.target.truncate(self.length).is_err();
+            self.is_torn = at > 0 && self.file.truncate(length).is_err();
             return Err(error);
         }
-        self.length += bytes.len() as u64;
+        self.written.length += bytes.len() as u64;
         Ok(())
     }
 
-    /// Makes all appended bytes durable.
-    ///
-    /// # Errors
-    /// Returns any I/O error. The unsynced bytes must then be treated as lost, even if a later fsync
-    /// succeeds, because the kernel discards pages that it failed to write. See
-    /// [`Appender::discard_unsynced`].
-    pub(super) fn sync(&mut self) -> io::Result<()> {
-        if self.is_dirty() {
-            self.target.sync()?;
-            self.synced = self.length;
+    /// Records that an fsync has succeeded that started when the file ended at `point`.
+    pub(super) fn record_sync(&mut self, point: SyncPoint) {
+        self.synced = point;
+        while self.retained_bytes > self.written.length - point.length
+            && let Some(chunk) = self.retained.pop_front()
+        {
+            self.retained_bytes -= chunk.bytes.len() as u64;
         }
-        Ok(())
     }
 
-    /// Discards the bytes that are not known to be durable, so that they can be appended again.
-    pub(crate) fn discard_unsynced(&mut self) {
-        self.length = self.synced;
-        self.torn = true;
+    /// Treats the unsynced bytes as lost, even if a later fsync succeeds, because the kernel discards pages
+    /// that it failed to write. They are queued again if all were retained. Otherwise the file is damaged.
+    pub(super) fn record_failed_sync(&mut self) {
+        if self.retained_bytes < self.written.length - self.synced.length {
+            self.is_damaged = true;
+            return;
+        }
+        while let Some(chunk) = self.retained.pop_back() {
+            self.unwritten.push_front(chunk);
+        }
+        (self.written, self.is_torn, self.retained_bytes) = (self.synced, true, 0);
     }
 }
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Mutex;
 
     use super::*;
 
@@ -131,7 +227,7 @@ pub(super) mod tests {
     }
 
     impl AppendTarget for FakeDisk {
-        fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
             let mut disk = self.state();
             disk.writes += 1;
             let offset = offset as usize;
@@ -147,7 +243,7 @@ pub(super) mod tests {
             Ok(fits)
         }
 
-        fn sync(&mut self) -> io::Result<()> {
+        fn sync(&self) -> io::Result<()> {
             let mut disk = self.state();
             disk.syncs += 1;
             if disk.sync_fails {
@@ -157,7 +253,7 @@ pub(super) mod tests {
             Ok(())
         }
 
-        fn truncate(&mut self, length: u64) -> io::Result<()> {
+        fn truncate(&self, length: u64) -> io::Result<()> {
             let mut disk = self.state();
             if disk.truncate_fails {
                 return Err(io::Error::from_raw_os_error(libc::EIO));
@@ -170,7 +266,7 @@ pub(super) mod tests {
     #[test]
     fn partial_append_is_rolled_back() {
         let disk = FakeDisk::default();
-        let mut tail = Appender::new(Box::new(disk.clone()), 0);
+        let mut tail = Appender::new(Arc::new(disk.clone()), 0, 0);
         tail.append(b"first ").unwrap();
         disk.state().capacity = Some(9);
         assert_eq!(tail.append(b"second ").unwrap_err().raw_os_error(), Some(libc::ENOSPC));
@@ -185,23 +281,5 @@ pub(super) mod tests {
         tail.append(b"second ").unwrap();
         assert_eq!(disk.state().bytes, b"first second ");
         assert_eq!(tail.len(), 13);
-    }
-
-    #[test]
-    fn unsynced_bytes_can_be_appended_again_after_failed_fsync() {
-        let disk = FakeDisk::default();
-        let mut tail = Appender::new(Box::new(disk.clone()), 0);
-        tail.append(b"a").unwrap();
-        tail.sync().unwrap();
-        tail.append(b"b").unwrap();
-        disk.state().sync_fails = true;
-        tail.sync().unwrap_err();
-        tail.discard_unsynced();
-        disk.state().sync_fails = false;
-        tail.append(b"b").unwrap();
-        tail.sync().unwrap();
-        tail.sync().unwrap();
-        assert_eq!(disk.state().durable, b"ab");
-        assert_eq!(disk.state().syncs, 3);
     }
 }

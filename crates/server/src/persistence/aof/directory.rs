@@ -71,6 +71,8 @@ impl std::error::Error for DirectoryError {}
 pub struct Directory {
     paths: AofPaths,
     manifest: Manifest,
+    /// The manifest has been replaced, but a power failure could still undo that.
+    is_manifest_unsynced: bool,
 }
 
 /// Where [`Directory::open`] found the data.
@@ -98,7 +100,7 @@ impl Directory {
             Ok(text) => {
                 let manifest =
                     Manifest::parse(&text).map_err(|error| DirectoryError::Manifest { path, error })?;
-                let directory = Self { paths, manifest };
+                let directory = Self::new(paths, manifest);
                 directory.check_files()?;
                 Ok((directory, DataOrigin::Manifest))
             }
@@ -111,14 +113,18 @@ impl Directory {
     /// which files are deleted afterwards.
     pub fn open_unchecked(paths: AofPaths) -> Self {
         let text = fs::read(paths.manifest_path()).unwrap_or_default();
-        Self { paths, manifest: Manifest::parse(&text).unwrap_or_default() }
+        Self::new(paths, Manifest::parse(&text).unwrap_or_default())
+    }
+
+    fn new(paths: AofPaths, manifest: Manifest) -> Self {
+        Self { paths, manifest, is_manifest_unsynced: false }
     }
 
     /// Adopts a legacy AOF or the RDB file as the base when there is no manifest.
     fn adopt_existing_files(paths: AofPaths) -> Result<(Self, DataOrigin), DirectoryError> {
         let legacy_aof = paths.dir.join(&paths.prefix);
         let dump = paths.dir.join(&paths.dump);
-        let mut directory = Self { paths, manifest: Manifest::default() };
+        let mut directory = Self::new(paths, Manifest::default());
         let origin = if legacy_aof.is_file() {
             directory
                 .adopt_legacy_aof(&legacy_aof)
@@ -172,7 +178,7 @@ impl Directory {
             File::open(&target)?.sync_all()?;
         }
         let mut manifest = self.manifest.clone();
-        manifest.replace_base(&name, 0);
+        manifest.replace_base(&name);
         self.persist_manifest(manifest)
     }
 
@@ -206,7 +212,7 @@ impl Directory {
         self.path_of(&format!("temp-{}.base", self.paths.prefix))
     }
 
-    /// Returns the temporary path that commands are appended to until the first base is complete.
+    /// Returns the temporary path that commands are appended to until the new base is complete.
     pub(crate) fn temporary_incremental_path(&self) -> PathBuf {
         self.path_of(&format!("temp-{}.incr", self.paths.prefix))
     }
@@ -246,40 +252,26 @@ impl Directory {
         OpenOptions::new().read(true).write(true).open(self.path_of(&last.name)).map(Some)
     }
 
-    /// Installs [`Directory::temporary_base_path`] as the base and returns its size in bytes. It replaces the
-    /// old base and all but the last `keep_count` incremental files. If `is_first_rewrite` is set,
-    /// [`Directory::temporary_incremental_path`] becomes the only incremental file.
+    /// Replaces all listed files with [`Directory::temporary_base_path`] and, with `has_incremental`,
+    /// [`Directory::temporary_incremental_path`]. Returns the size of the base in bytes.
+    /// [`Directory::sync_manifest`] must follow.
     ///
     /// # Errors
     /// Returns any I/O error, leaving the manifest unchanged.
-    pub(crate) fn install_base(
-        &mut self,
-        format: BaseFormat,
-        keep_count: usize,
-        is_first_rewrite: bool,
-    ) -> io::Result<u64> {
+    pub(crate) fn install_base(&mut self, format: BaseFormat, has_incremental: bool) -> io::Result<u64> {
         let mut manifest = self.manifest.clone();
         let name = manifest.next_base_name(&self.paths.prefix, format);
         let path = self.path_of(&name);
         fs::rename(self.temporary_base_path(), &path)?;
         let base_bytes = fs::metadata(&path)?.len();
-        manifest.replace_base(&name, if is_first_rewrite { 0 } else { keep_count });
+        manifest.replace_base(&name);
         // Anything that other servers appended is now part of the base.
         manifest.mark_no_foreign_writes();
-        if !is_first_rewrite {
-            self.persist_manifest(manifest)?;
-            return Ok(base_bytes);
+        if has_incremental {
+            let name = manifest.add_incremental(&self.paths.prefix);
+            fs::rename(self.temporary_incremental_path(), self.path_of(&name))?;
         }
-        let incremental = manifest.add_incremental(&self.paths.prefix);
-        let (from, to) = (self.temporary_incremental_path(), self.path_of(&incremental));
-        fs::rename(&from, &to)?;
-        if let Err(error) = self.persist_manifest(manifest) {
-            if self.manifest.incremental.last().is_none_or(|file| file.name != incremental) {
-                // Restore the temporary name for the next attempt.
-                fs::rename(&to, &from)?;
-            }
-            return Err(error);
-        }
+        self.replace_manifest(manifest)?;
         Ok(base_bytes)
     }
 
@@ -312,17 +304,41 @@ impl Directory {
         let _ = self.persist_manifest(manifest);
     }
 
-    /// Atomically replaces the manifest on disk.
+    /// Deletes the files of an unfinished rewrite.
+    pub(crate) fn delete_temporary_files(&self) {
+        for path in [self.temporary_base_path(), self.temporary_incremental_path()] {
+            // A failure is harmless, because the next rewrite overwrites the file.
+            let _ = fs::remove_file(path);
+        }
+    }
+
+    /// Makes the latest replacement of the manifest durable.
+    ///
+    /// # Errors
+    /// Returns any I/O error. The next call tries again.
+    pub(crate) fn sync_manifest(&mut self) -> io::Result<()> {
+        if self.is_manifest_unsynced {
+            sync_directory(&self.paths.directory_path())?;
+            self.is_manifest_unsynced = false;
+        }
+        Ok(())
+    }
+
     fn persist_manifest(&mut self, manifest: Manifest) -> io::Result<()> {
+        self.replace_manifest(manifest)?;
+        self.sync_manifest()
+    }
+
+    /// Atomically replaces the manifest on disk.
+    fn replace_manifest(&mut self, manifest: Manifest) -> io::Result<()> {
         let path = self.paths.manifest_path();
         let temporary = self.path_of(&format!("temp-{}.manifest", self.paths.prefix));
         let mut file = create_file(&temporary)?;
         file.write_all(manifest.to_text(&self.paths.prefix).as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
-        // The rename has taken effect, even if the directory fsync below fails.
-        self.manifest = manifest;
-        sync_directory(&self.paths.directory_path())
+        (self.manifest, self.is_manifest_unsynced) = (manifest, true);
+        Ok(())
     }
 }
 

@@ -193,12 +193,10 @@ impl Manifest {
         format!("{prefix}.{}.base.{suffix}", self.base_seq + 1)
     }
 
-    /// Installs a new base that covers all but the last `keep_count` incremental files. The old base and the
-    /// covered files become history.
-    pub(crate) fn replace_base(&mut self, name: &str, keep_count: usize) {
+    /// Installs a new base. The old base and all incremental files become history.
+    pub(crate) fn replace_base(&mut self, name: &str) {
         self.history.extend(self.base.take());
-        let replaced = self.incremental.len().saturating_sub(keep_count);
-        self.history.extend(self.incremental.drain(..replaced));
+        self.history.append(&mut self.incremental);
         self.base_seq += 1;
         self.base = Some(AofFile { name: name.to_owned(), seq: self.base_seq });
     }
@@ -272,10 +270,10 @@ mod tests {
     fn rewrite_moves_replaced_files_to_history() {
         let mut manifest = Manifest::with_base("appendonly.aof");
         assert_eq!(manifest.add_incremental("a"), "a.1.incr.aof");
-        assert_eq!(manifest.add_incremental("a"), "a.2.incr.aof");
         let base = manifest.next_base_name("a", BaseFormat::Rdb);
         assert_eq!(base, "a.2.base.rdb");
-        manifest.replace_base(&base, 1);
+        manifest.replace_base(&base);
+        assert_eq!(manifest.add_incremental("a"), "a.2.incr.aof");
         let expected = "file a.2.base.rdb seq 2 type b\nfile appendonly.aof seq 1 type h\n\
                         file a.1.incr.aof seq 1 type h\nfile a.2.incr.aof seq 2 type i\n";
         assert_eq!(manifest.to_text("a"), expected);
@@ -307,7 +305,10 @@ mod tests {
             for name in &names[1..] {
                 manifest.add_incremental(name);
             }
-            manifest.replace_base(&names[0], 2);
+            manifest.replace_base(&names[0]);
+            for name in names.iter().take(2) {
+                manifest.add_incremental(name);
+            }
             prop_assert_eq!(Manifest::parse(manifest.to_text("a").as_bytes()).unwrap(), manifest);
         }
 

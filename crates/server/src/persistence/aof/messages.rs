@@ -1,47 +1,138 @@
-//! Messages and shared state between the data thread and the AOF writer thread.
+//! Messages and shared state between the data thread and the AOF's threads.
 
+use std::fs::File;
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use pycluster_config::FsyncPolicy;
+use pycluster_system::waker::Waker;
 
-use super::directory::Directory;
+use super::directory::{AofPaths, Directory};
 use super::manifest::BaseFormat;
+use super::open_files::OpenFiles;
+use super::syncer::JobResult;
+use super::task::Task;
+use crate::persistence::disk::LatencyGauge;
 
-/// A request to the writer thread. Requests are processed in order.
-#[derive(Debug)]
+/// Backpressure threshold: writes are postponed while the chunks in memory exceed this size.
+const QUEUED_BYTES_MAX: u64 = 64 << 20;
+
+/// Identifies a rewrite, so that the late events of a cancelled rewrite are ignored.
+pub(super) type RewriteId = u64;
+
+/// A request to the writer thread. Requests take effect in order.
 pub(super) enum WriterRequest {
-    /// Append a chunk of the stream that ends at offset `end`.
-    Append { bytes: Vec<u8>, end: u64 },
+    /// Start appending. The directory is absent until the first rewrite.
+    Start(Box<OpenFiles>, Option<Directory>),
+    /// Write, fsync and close the files.
+    Stop,
+    Append(Chunk),
     /// Apply this `appendfsync` policy from now on.
     SetFsync(FsyncPolicy),
     /// Suspend or resume fsync. It is suspended to reduce disk load while a snapshot is being written.
     SuspendFsync(bool),
     /// Record in the manifest that no other server has appended since the latest position marker.
     MarkExclusive,
-    /// Rotate to a new incremental file. The reply is [`Event::Rotated`].
-    Rotate,
-    /// Install the temporary base as the base. The reply is [`Event::Installed`].
-    Install(BaseFormat),
-    /// Delete the temporary base of a failed rewrite.
-    AbortRewrite,
+    /// Create what a rewrite needs, in the directory at these paths or else in the current one. The reply is
+    /// [`Event::Prepared`].
+    PrepareRewrite(RewriteId, Option<AofPaths>),
+    /// Also append to this file, which follows the base that is now being written.
+    BeginRewrite(File),
+    /// Install the files of the rewrite. The reply is [`Event::Installed`].
+    Install(RewriteId, BaseFormat),
+    /// Delete the files of the rewrite, once the task that uses them has ended.
+    AbortRewrite(Option<Task>),
+    /// Drop the sender once all earlier requests are durable or have failed.
+    Drain(Sender<()>),
+    /// The sync thread has finished its job.
+    JobDone(JobResult),
+    Exit,
 }
 
 /// A notification from a background AOF thread to the data thread.
 #[derive(Debug)]
 pub enum Event {
-    Rotated(io::Result<()>),
+    Prepared(RewriteId, io::Result<RewriteFiles>),
     /// The snapshot has been converted from RDB to commands.
     Converted(io::Result<()>),
     /// The new base was installed. Contains its size in bytes.
-    Installed(io::Result<u64>),
+    Installed(RewriteId, io::Result<u64>),
     /// Data that was written but not fsynced may have been lost. A rewrite is needed to make all data durable
     /// again.
     RewriteNeeded,
 }
 
-/// The writer thread's progress, which the data thread can read at any time.
+/// The temporary files of a rewrite.
+#[derive(Debug)]
+pub struct RewriteFiles {
+    pub(super) base_path: PathBuf,
+    /// Absent while the AOF is disabled.
+    pub(super) incremental: Option<File>,
+}
+
+/// The state that all threads share. It outlives a restart of the AOF.
+#[derive(Debug)]
+pub(super) struct Shared {
+    /// Signalled when a background thread has an event or progress to report.
+    pub waker: Waker,
+    queued_bytes: AtomicU64,
+    pub write_latency: LatencyGauge,
+    pub sync_latency: LatencyGauge,
+}
+
+impl Shared {
+    pub(super) fn new() -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            waker: Waker::new()?,
+            queued_bytes: AtomicU64::new(0),
+            write_latency: LatencyGauge::default(),
+            sync_latency: LatencyGauge::default(),
+        }))
+    }
+
+    /// Returns the total size of the chunks in memory.
+    #[inline]
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.queued_bytes.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn is_queue_full(&self) -> bool {
+        self.queued_bytes() > QUEUED_BYTES_MAX
+    }
+}
+
+/// Bytes to append. They count towards the queue's limit until the chunk is dropped.
+pub(super) struct Chunk {
+    pub bytes: Vec<u8>,
+    /// The stream offset at the end of the chunk.
+    pub end: u64,
+    shared: Arc<Shared>,
+}
+
+impl Chunk {
+    pub(super) fn new(bytes: Vec<u8>, end: u64, shared: &Arc<Shared>) -> Self {
+        shared.queued_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        Self { bytes, end, shared: Arc::clone(shared) }
+    }
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        let size_bytes = self.bytes.len() as u64;
+        // Free the memory first, because it counts towards `maxmemory` once it has left the queue.
+        self.bytes = Vec::new();
+        let before = self.shared.queued_bytes.fetch_sub(size_bytes, Ordering::Relaxed);
+        if before > QUEUED_BYTES_MAX && before - size_bytes <= QUEUED_BYTES_MAX {
+            self.shared.waker.wake();
+        }
+    }
+}
+
+/// The progress since the AOF was last started, which the data thread can read at any time.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The stream offsets up to which data has been written, and up to which it has been fsynced.
@@ -49,12 +140,11 @@ pub(super) struct Progress {
     pub synced: AtomicU64,
     /// Total size of the base and the incremental files.
     pub(crate) size_bytes: AtomicU64,
-    /// The number of times a due fsync was postponed by a rewrite.
+    /// The number of times that a due fsync was delayed by the disk or by `no-appendfsync-on-rewrite`.
     pub(crate) delayed_syncs: AtomicU64,
     pub(crate) syncing: AtomicBool,
     failed: AtomicBool,
     failure: Mutex<Option<String>>,
-    changed: Condvar,
 }
 
 impl Progress {
@@ -66,62 +156,24 @@ impl Progress {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn set_failure(&self, error: Option<&io::Error>) {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        *failure = error.map(describe_io_error);
+    pub(super) fn set_failure(&self, error: Option<&io::Error>) {
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = error.map(describe_io_error);
         self.failed.store(error.is_some(), Ordering::Release);
-        self.changed.notify_all();
     }
 
-    /// Records that the stream has been written up to offset `end`.
-    pub(crate) fn set_written(&self, end: u64) {
-        // Hold the lock so that a thread that is about to wait cannot miss the notification.
-        let _failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        self.written.store(end, Ordering::Release);
-        self.changed.notify_all();
-    }
-
-    /// Blocks until the stream has been written up to `offset`, or the writer has failed.
-    pub(crate) fn wait_written(&self, offset: u64) {
-        self.wait_for(&self.written, offset);
-    }
-
-    /// Blocks until the stream has been fsynced up to `offset`, or the writer has failed.
-    pub(crate) fn wait_synced(&self, offset: u64) {
-        self.wait_for(&self.synced, offset);
-    }
-
-    fn wait_for(&self, counter: &AtomicU64, offset: u64) {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        while counter.load(Ordering::Acquire) < offset && failure.is_none() {
-            failure = self.changed.wait(failure).unwrap_or_else(PoisonError::into_inner);
+    /// Records that the stream is durable up to offset `end`, and wakes the data thread if that is new.
+    pub(super) fn advance_synced(&self, end: u64, shared: &Shared) {
+        if self.synced.fetch_max(end, Ordering::AcqRel) < end {
+            shared.waker.wake();
         }
-    }
-
-    /// Records that the stream is durable up to offset `end`.
-    pub(crate) fn set_synced(&self, end: u64) {
-        let _failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        self.synced.store(end, Ordering::Release);
-        self.changed.notify_all();
     }
 }
 
 /// Returns the error's message without the "(os error N)" suffix.
-pub(super) fn describe_io_error(error: &io::Error) -> String {
+fn describe_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     match error.raw_os_error() {
         Some(number) => text.strip_suffix(&format!(" (os error {number})")).unwrap_or(&text).to_owned(),
         None => text,
     }
-}
-
-/// The initial state of the writer thread.
-#[derive(Debug)]
-pub(super) struct WriterOptions {
-    pub directory: Directory,
-    /// If true, the existing files are obsolete and the first rewrite replaces them.
-    pub(crate) replace_files: bool,
-    pub fsync: FsyncPolicy,
-    /// The stream offset of the first byte that will be appended.
-    pub offset: u64,
 }

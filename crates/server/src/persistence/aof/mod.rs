@@ -2,8 +2,8 @@
 //!
 //! The AOF consists of a base, which is a snapshot of the keyspace, and incremental files with the later
 //! commands. A [`Manifest`] lists them. [`Aof`] is the data thread's handle: it passes the stream to the
-//! [`writer`] thread, which appends, fsyncs and rotates files, and reports the offset up to which the stream
-//! is durable. At startup, `loading/` replays the files.
+//! [`writer`] thread, which only appends. The sync thread ([`syncer`]) fsyncs and replaces files, and reports
+//! the offset up to which the stream is durable. At startup, `loading/` replays the files.
 
 mod annotations;
 mod appender;
@@ -13,13 +13,17 @@ mod directory;
 mod errors;
 mod manifest;
 mod messages;
+mod open_files;
 mod position;
 mod probe;
 mod reader;
 pub(crate) mod rewrite;
+mod rewrite_steps;
 mod scan;
+mod stall;
 mod state;
 mod stream_commands;
+mod syncer;
 mod task;
 mod thread;
 mod timestamps;

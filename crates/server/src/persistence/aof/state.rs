@@ -1,25 +1,24 @@
 //! The data thread's side of the AOF.
 //!
-//! When `appendonly` is enabled at runtime, commands go to a file that enters the manifest only when the
-//! first snapshot is complete. Timestamp lines exist only in the AOF, not in the replication stream.
+//! When `appendonly` is enabled at runtime, the manifest lists no new file until the first rewrite is
+//! complete. Timestamp lines exist only in the AOF, not in the replication stream.
 
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::PathBuf;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use pycluster_config::FsyncPolicy;
 use pycluster_store::rdb::write::ReplicationInfo;
-use pycluster_system::clock::Now;
-use rustix::event::{EventfdFlags, eventfd};
 
 use super::annotations::{EndMarker, PositionMarker, compression_line};
 use super::directory::Directory;
-use super::messages::{Event, Progress, WriterOptions, WriterRequest};
+use super::messages::{Chunk, Progress, WriterRequest};
+use super::open_files::OpenFiles;
 use super::rewrite::RewriteState;
-use super::task::Task;
-use super::thread::AofThread;
+use super::rewrite_steps::RewriteSteps;
+use super::stall::WriteStall;
+use super::thread::AofThreads;
 use super::timestamps::Timestamps;
 use crate::replication::{Log, write_command};
 
@@ -30,16 +29,14 @@ const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// A position marker is repeated after this many stream bytes, so that a marker can always be found near the
 /// end of the file.
 pub(super) const MARKER_INTERVAL_BYTES: u64 = 16 << 20;
-/// Backpressure threshold: the data thread blocks while more bytes than this await the writer.
-const QUEUED_BYTES_MAX: u64 = 64 << 20;
 
-/// The data thread's handle to the AOF. It owns the writer thread while the AOF is enabled.
+/// The data thread's handle to the AOF. Only [`Aof::resume`] and [`Aof::drain`] wait for the disk.
 #[derive(Debug, Default)]
 pub struct Aof {
-    thread: Option<AofThread>,
-    /// An eventfd that becomes readable when a background thread has an event or progress to report.
-    /// Successive threads share it.
-    wake: Option<Arc<OwnedFd>>,
+    /// Spawned on first use.
+    pub(super) threads: Option<AofThreads>,
+    /// Present while the AOF is enabled.
+    progress: Option<Arc<Progress>>,
     fsync: FsyncPolicy,
     /// The stream offset up to which data has been passed to the writer thread.
     submitted_offset: u64,
@@ -54,8 +51,8 @@ pub struct Aof {
     pub compression: Option<bool>,
     /// The replication position in the latest position marker.
     last_marker: Option<ReplicationInfo>,
-    /// The background task that post-processes a finished snapshot.
-    pub task: Option<Task>,
+    stall: WriteStall,
+    pub(super) steps: RewriteSteps,
     pub rewrites: RewriteState,
 }
 
@@ -65,8 +62,6 @@ pub struct AofStats {
     /// The total size of all files, and the size of the base after the last rewrite or at startup.
     pub current_bytes: u64,
     pub base_bytes: u64,
-    /// Bytes that were passed to the writer thread but are not written yet.
-    pub queued_bytes: u64,
     pub(crate) syncing: bool,
     pub(crate) delayed_syncs: u64,
 }
@@ -75,7 +70,7 @@ impl Aof {
     /// Returns true if the AOF is enabled.
     #[inline]
     pub fn is_enabled(&self) -> bool {
-        self.thread.is_some()
+        self.progress.is_some()
     }
 
     /// Returns true if the files hold the complete dataset, up to the offset passed to the writer thread.
@@ -88,57 +83,61 @@ impl Aof {
         self.is_loadable().then(|| self.synced_offset())
     }
 
-    /// Starts appending the stream from `offset` to the files that were loaded. With `replace_files`, appends
-    /// to new files instead, which replace the old files when the first rewrite completes.
+    /// Starts appending the stream from `offset` to the files that were loaded.
     ///
     /// # Errors
-    /// Fails if the files cannot be opened.
-    pub fn start(
+    /// Fails if the files cannot be opened or the threads cannot be spawned.
+    pub fn resume(&mut self, mut directory: Directory, fsync: FsyncPolicy, offset: u64) -> io::Result<()> {
+        let base = directory.manifest().base.as_ref().map(|file| directory.path_of(&file.name));
+        self.rewrites.base_bytes = base.and_then(|path| path.metadata().ok()).map_or(0, |data| data.len());
+        let files = OpenFiles::open(&mut directory, fsync, offset)?;
+        self.start(files, Some(directory), fsync, offset)
+    }
+
+    /// Enables the AOF at stream offset `offset`. The first rewrite creates its files and replaces the old ones.
+    ///
+    /// # Errors
+    /// Fails if the threads cannot be spawned.
+    pub(crate) fn enable(&mut self, fsync: FsyncPolicy, offset: u64) -> io::Result<()> {
+        self.rewrites.base_bytes = 0;
+        self.start(OpenFiles::new(fsync, offset), None, fsync, offset)
+    }
+
+    fn start(
         &mut self,
-        directory: Directory,
-        replace_files: bool,
+        files: OpenFiles,
+        directory: Option<Directory>,
         fsync: FsyncPolicy,
         offset: u64,
     ) -> io::Result<()> {
-        self.thread = None;
-        // Only one thread at a time may modify the manifest.
-        self.cancel_task();
-        let wake = self.waker()?;
-        let base = directory.manifest().base.as_ref().map(|file| directory.path_of(&file.name));
-        let base_bytes = base
-            .filter(|_| !replace_files)
-            .and_then(|path| path.metadata().ok())
-            .map_or(0, |data| data.len());
-        let thread = AofThread::start(WriterOptions { directory, replace_files, fsync, offset }, wake)?;
-        self.rewrites.base_bytes = base_bytes;
+        let (progress, has_files) = (Arc::clone(&files.progress), directory.is_some());
+        self.threads()?.send(WriterRequest::Start(Box::new(files), directory));
         (self.fsync, self.submitted_offset, self.awaits_first_rewrite, self.fsync_suspended) =
-            (fsync, offset, replace_files, false);
+            (fsync, offset, !has_files, false);
         self.timestamps.begin_file();
-        self.thread = Some(thread);
+        self.progress = Some(progress);
         Ok(())
     }
 
-    /// Returns the eventfd through which background threads wake the data thread, creating it on first use.
-    pub(super) fn waker(&mut self) -> io::Result<Arc<OwnedFd>> {
-        let wake = match self.wake.take() {
-            Some(wake) => wake,
-            None => Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?),
-        };
-        Ok(self.wake.insert(wake).clone())
+    pub(super) fn threads(&mut self) -> io::Result<&AofThreads> {
+        match &mut self.threads {
+            Some(threads) => Ok(threads),
+            none => Ok(none.insert(AofThreads::spawn()?)),
+        }
     }
 
-    /// Flushes and fsyncs the stream, then stops the writer thread. `position` is recorded as the replication
-    /// position for the next startup.
-    pub fn flush_and_stop(&mut self, log: &Log, position: ReplicationInfo) {
+    /// Disables the AOF. The rest of the stream is written and fsynced in the background. `position` is
+    /// recorded as the replication position for the next startup.
+    pub fn stop(&mut self, log: &Log, position: ReplicationInfo) {
         self.flush_to_writer(log);
         let is_followed = position.is_resumable;
         let mut bytes = PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode();
         if is_followed {
             bytes.extend(EndMarker { position, tail_bytes: 0 }.encode());
         }
-        self.send(WriterRequest::Append { bytes, end: self.submitted_offset });
-        self.thread = None;
-        self.awaits_first_rewrite = false;
+        self.append(bytes);
+        self.send(WriterRequest::Stop);
+        (self.progress, self.awaits_first_rewrite) = (None, false);
     }
 
     /// Returns true if the batched stream data should now be passed to the writer thread. Waking that thread
@@ -167,9 +166,7 @@ impl Aof {
     /// Passes all new stream data to the writer thread.
     #[inline]
     pub(crate) fn flush_to_writer(&mut self, log: &Log) {
-        if let Some(thread) = &self.thread
-            && log.end() > self.submitted_offset
-        {
+        if self.is_enabled() && log.end() > self.submitted_offset {
             let end = log.end();
             if !log.contains_offset(self.submitted_offset) {
                 // The log was trimmed too early, which is a bug. A rewrite restores the missing data.
@@ -186,21 +183,42 @@ impl Aof {
                 position.offset = end as i64;
                 bytes.extend(PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode());
             }
-            thread.send(WriterRequest::Append { bytes, end });
             self.submitted_offset = end;
-            // Backpressure: block while more than `QUEUED_BYTES_MAX` await the writer. The wait ends if the
-            // writer fails, because client writes are rejected in that state anyway.
-            thread.progress.wait_written(end.saturating_sub(QUEUED_BYTES_MAX));
+            self.append(bytes);
         }
     }
 
     /// Blocks until the whole stream is written and fsynced, or the writer has failed.
     pub fn drain(&mut self, log: &Log) {
         self.flush_to_writer(log);
-        if let Some(thread) = &self.thread {
-            thread.send(WriterRequest::SetFsync(self.fsync));
-            thread.progress.wait_synced(self.submitted_offset);
+        if let Some(threads) = &self.threads {
+            threads.drain();
         }
+    }
+
+    /// Returns true if writes must wait until the disk has taken some of the queued data.
+    #[inline]
+    pub(crate) fn is_queue_full(&self) -> bool {
+        self.is_enabled() && self.threads.as_ref().is_some_and(|threads| threads.shared.is_queue_full())
+    }
+
+    /// Records whether writes are waiting for the disk. A replica's stream never waits for an fsync.
+    #[inline]
+    pub(crate) fn update_stall(&mut self, is_queue_full: bool, is_primary: bool, now_us: u64) {
+        let awaited =
+            Some(self.durable_offset()).filter(|offset| is_primary && *offset < self.submitted_offset);
+        self.stall.update(is_queue_full, awaited, now_us);
+    }
+
+    /// Returns how long writes have been waiting for the disk without interruption.
+    pub(crate) fn write_stall_us(&self, now_us: u64) -> u64 {
+        self.stall.duration_us(now_us)
+    }
+
+    /// Returns the duration of the slowest recent or running write or fsync.
+    pub(crate) fn latency_us(&self, now_us: u64) -> u64 {
+        let Some(AofThreads { shared, .. }) = &self.threads else { return 0 };
+        shared.write_latency.latency_us(now_us).max(shared.sync_latency.latency_us(now_us))
     }
 
     /// Sets the timestamp annotation for subsequent commands, if the second has changed.
@@ -221,7 +239,7 @@ impl Aof {
     /// Returns the oldest log offset that the AOF still needs.
     #[inline]
     pub(crate) fn log_retention_offset(&self) -> Option<u64> {
-        self.thread.as_ref().map(|_| self.submitted_offset)
+        self.is_enabled().then_some(self.submitted_offset)
     }
 
     /// Applies a new `appendfsync` policy.
@@ -244,7 +262,7 @@ impl Aof {
     /// Returns true under `appendfsync always`: replies to writes wait for the fsync.
     #[inline]
     pub(crate) fn defers_replies(&self) -> bool {
-        self.thread.is_some() && self.fsync == FsyncPolicy::Always
+        self.is_enabled() && self.fsync == FsyncPolicy::Always
     }
 
     /// Returns the offset up to which replies may be sent without waiting for an fsync.
@@ -265,7 +283,7 @@ impl Aof {
 
     /// Returns the eventfd that becomes readable when a background thread has something to report.
     pub fn event_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.wake.as_ref().map(|wake| wake.as_fd())
+        self.threads.as_ref().map(|threads| threads.shared.waker.as_fd())
     }
 
     /// Returns the AOF statistics for `INFO`.
@@ -274,10 +292,14 @@ impl Aof {
         AofStats {
             current_bytes: progress.size_bytes.load(Ordering::Relaxed),
             base_bytes: self.rewrites.base_bytes,
-            queued_bytes: self.submitted_offset.saturating_sub(progress.written.load(Ordering::Relaxed)),
             syncing: progress.syncing.load(Ordering::Relaxed),
             delayed_syncs: progress.delayed_syncs.load(Ordering::Relaxed),
         }
+    }
+
+    /// Returns the memory of the data that waits for the disk.
+    pub(crate) fn queued_bytes(&self) -> u64 {
+        self.threads.as_ref().map_or(0, |threads| threads.shared.queued_bytes())
     }
 
     /// Returns the number of stream bytes that are not yet written, including those not yet passed to the
@@ -297,47 +319,24 @@ impl Aof {
     }
 
     pub(super) fn send(&self, request: WriterRequest) {
-        if let Some(thread) = &self.thread {
-            thread.send(request);
+        if let Some(threads) = &self.threads {
+            threads.send(request);
         }
     }
 
-    /// Records that the running rewrite failed, and discards its temporary base.
-    pub fn abort_rewrite(&mut self, now: Now) {
-        self.send(WriterRequest::AbortRewrite);
-        self.rewrites.end(false, now);
-    }
-
-    pub fn take_events(&mut self) -> Vec<Event> {
-        if let Some(wake) = &self.wake {
-            let _ = rustix::io::read(wake, &mut [0u8; 8]);
+    /// Passes bytes that end at the submitted offset to the writer thread.
+    fn append(&self, bytes: Vec<u8>) {
+        if let Some(threads) = self.threads.as_ref().filter(|_| self.is_enabled()) {
+            threads.send(WriterRequest::Append(Chunk::new(bytes, self.submitted_offset, &threads.shared)));
         }
-        let mut events = self.thread.as_ref().map(AofThread::take_events).unwrap_or_default();
-        events.extend(self.task.take_if(|task| task.is_finished()).map(Task::cancel_and_join));
-        events
-    }
-
-    pub(crate) fn temporary_base_path(&self) -> Option<PathBuf> {
-        self.thread.as_ref().map(|thread| thread.temporary_base.clone())
     }
 
     /// Records `value-compression` for subsequent commands, if it has changed.
     pub fn set_compression(&mut self, log: &Log, is_on: bool) {
         if self.compression.replace(is_on).unwrap_or(false) != is_on {
             self.flush_to_writer(log);
-            self.send(WriterRequest::Append {
-                bytes: compression_line(is_on).to_vec(),
-                end: self.submitted_offset,
-            });
+            self.append(compression_line(is_on).to_vec());
         }
-    }
-
-    /// Rotates to a new incremental file and writes its header with [`Self::begin_file`].
-    pub(crate) fn rotate(&mut self, log: &Log, position: ReplicationInfo, db: Option<usize>) {
-        self.flush_to_writer(log);
-        self.send(WriterRequest::Rotate);
-        self.timestamps.begin_file();
-        self.write_file_header(position, db);
     }
 
     /// Writes a position marker and a `SELECT` of `db`, the stream's current database, so that the following
@@ -357,7 +356,11 @@ impl Aof {
         );
         self.last_marker = Some(position);
         bytes.extend(select_command);
-        self.send(WriterRequest::Append { bytes, end: self.submitted_offset });
+        self.append(bytes);
+    }
+
+    /// Records in the manifest, once the file header is durable, that no other server has appended since.
+    pub fn mark_exclusive(&self) {
         self.send(WriterRequest::MarkExclusive);
     }
 
@@ -365,10 +368,10 @@ impl Aof {
     pub(crate) fn write_position_marker(&mut self, position: ReplicationInfo) {
         let bytes = PositionMarker { position: position.clone(), skipped_bytes: 0 }.encode();
         self.last_marker = Some(position);
-        self.send(WriterRequest::Append { bytes, end: self.submitted_offset });
+        self.append(bytes);
     }
 
     fn progress(&self) -> Option<&Progress> {
-        self.thread.as_ref().map(|thread| &*thread.progress)
+        self.progress.as_deref()
     }
 }

@@ -1,8 +1,6 @@
-//! The AOF writer thread, which keeps disk I/O off the data thread.
+//! The AOF's two threads, which keep disk I/O off the data thread.
 
 use std::io;
-use std::os::fd::OwnedFd;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
@@ -10,87 +8,110 @@ use std::time::Duration;
 
 use pycluster_system::clock::monotonic_us;
 
-use super::messages::{Event, Progress, WriterOptions, WriterRequest};
+use super::messages::{Event, Shared, WriterRequest};
+use super::syncer::{Job, Syncer};
 use super::writer::Writer;
 
-/// The data thread's handle to the writer thread. Dropping it stops the thread after all data is written and
-/// fsynced.
+/// The data thread's handle to the writer thread and the sync thread. They keep running when the AOF stops,
+/// so that the data thread need not wait for them, and a restart follows the stop in order. Dropping the
+/// handle blocks until all data is written and fsynced.
 #[derive(Debug)]
-pub(super) struct AofThread {
-    requests: Option<Sender<WriterRequest>>,
+pub(super) struct AofThreads {
+    requests: Sender<WriterRequest>,
     events: Receiver<Event>,
-    thread: Option<JoinHandle<()>>,
-    pub progress: Arc<Progress>,
-    /// The path that a new base is written to until it is complete.
-    pub(crate) temporary_base: PathBuf,
+    threads: Vec<JoinHandle<()>>,
+    pub shared: Arc<Shared>,
 }
 
-impl AofThread {
-    /// Opens the files and starts the thread. `wake` becomes readable when the thread has something to
-    /// report.
+impl AofThreads {
+    /// Starts the threads.
     ///
     /// # Errors
-    /// Fails if the files cannot be opened or the thread cannot be spawned.
-    pub(super) fn start(options: WriterOptions, wake: Arc<OwnedFd>) -> io::Result<Self> {
-        let progress = Arc::new(Progress::default());
-        let temporary_base = options.directory.temporary_base_path();
-        let writer = Writer::open(options, progress.clone())?;
-        let (requests, receiver) = mpsc::channel();
-        let (sender, events) = mpsc::channel();
-        let thread = thread::Builder::new()
+    /// Fails if a thread or the eventfd cannot be created.
+    pub(super) fn spawn() -> io::Result<Self> {
+        let shared = Shared::new()?;
+        let (requests, request_receiver) = mpsc::channel();
+        let (event_sender, events) = mpsc::channel();
+        let (jobs, job_receiver) = mpsc::channel();
+        let (syncer, results) = (Syncer::new(Arc::clone(&shared)), requests.clone());
+        let sync_thread = thread::Builder::new()
+            .name("aof-sync".to_owned())
+            .spawn(move || run_syncer(syncer, &job_receiver, &results))?;
+        let writer_shared = Arc::clone(&shared);
+        let writer_thread = thread::Builder::new()
             .name("aof".to_owned())
-            .spawn(move || run(writer, &receiver, &sender, &wake))?;
-        Ok(Self { requests: Some(requests), events, thread: Some(thread), progress, temporary_base })
+            .spawn(move || run_writer(&writer_shared, &request_receiver, &jobs, &event_sender))?;
+        Ok(Self { requests, events, threads: vec![writer_thread, sync_thread], shared })
     }
 
-    /// Queues a request for the thread.
+    /// Queues a request for the writer thread.
     pub(super) fn send(&self, request: WriterRequest) {
-        if let Some(requests) = &self.requests {
-            // The thread exits only after this sender is dropped.
-            let _ = requests.send(request);
-        }
+        // The thread exits only when this handle is dropped.
+        let _ = self.requests.send(request);
     }
 
-    /// Returns the events that the thread has reported since the last call.
+    /// Blocks until all earlier requests are durable or have failed.
+    pub(super) fn drain(&self) {
+        let (sender, receiver) = mpsc::channel();
+        self.send(WriterRequest::Drain(sender));
+        receiver.iter().for_each(drop);
+    }
+
+    /// Returns the events that the threads have reported since the last call.
     pub(super) fn take_events(&self) -> Vec<Event> {
+        self.shared.waker.reset();
         self.events.try_iter().collect()
     }
 }
 
-impl Drop for AofThread {
+impl Drop for AofThreads {
     fn drop(&mut self) {
-        self.requests = None;
-        if let Some(thread) = self.thread.take() {
+        self.send(WriterRequest::Stop);
+        self.drain();
+        self.send(WriterRequest::Exit);
+        for thread in self.threads.drain(..) {
             // If the thread panicked, the panic has already been reported.
             let _ = thread.join();
         }
     }
 }
 
-fn run(mut writer: Writer, requests: &Receiver<WriterRequest>, events: &Sender<Event>, wake: &OwnedFd) {
-    let mut last_state = writer.durable_offset_and_failed();
+fn run_writer(
+    shared: &Arc<Shared>,
+    requests: &Receiver<WriterRequest>,
+    jobs: &Sender<Job>,
+    events: &Sender<Event>,
+) {
+    let mut writer = Writer::new(Arc::clone(shared));
     loop {
         let first = match writer.us_until_next_timer(monotonic_us()) {
             Some(idle_us) => requests.recv_timeout(Duration::from_micros(idle_us)),
             None => requests.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
-        match first {
-            Ok(request) => writer.enqueue(request),
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return writer.finish(),
+        if matches!(first, Err(RecvTimeoutError::Disconnected)) {
+            return;
         }
-        // Group commit: all queued requests share one fsync.
-        requests.try_iter().for_each(|request| writer.enqueue(request));
-        let reports = writer.process(monotonic_us());
-        let state = writer.durable_offset_and_failed();
-        if reports.is_empty() && state == last_state {
-            // No wakeup is needed: a caller that waits only for writes blocks on the condvar, not in epoll.
-            continue;
+        // Group commit: all queued requests share one write and one fsync.
+        for request in first.into_iter().chain(requests.try_iter()) {
+            if matches!(request, WriterRequest::Exit) {
+                return;
+            }
+            writer.handle(request, monotonic_us());
         }
-        last_state = state;
-        reports.into_iter().for_each(|event| {
+        if let Some(job) = writer.process(monotonic_us()) {
+            jobs.send(job).expect("the sync thread should outlive the writer thread");
+        }
+        for event in writer.take_events() {
+            // The receiver is dropped only after this thread has exited.
             let _ = events.send(event);
-        });
-        let _ = rustix::io::write(wake, &1u64.to_ne_bytes());
+            shared.waker.wake();
+        }
+    }
+}
+
+fn run_syncer(mut syncer: Syncer, jobs: &Receiver<Job>, results: &Sender<WriterRequest>) {
+    for job in jobs {
+        // The writer thread exits only when no job is running.
+        let _ = results.send(WriterRequest::JobDone(syncer.run(job)));
     }
 }

@@ -5,11 +5,12 @@ use std::io::{self, Write};
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use pycluster_store::rdb::{OutputFinisher, Piece};
 use rustix::fs::{Advice, fadvise};
 
-use super::{FileOptions, OpenMode, PageCachePolicy};
+use super::{FileOptions, LatencyGauge, OpenMode, PageCachePolicy};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -34,6 +35,7 @@ struct BufferedFile {
     /// Bytes passed to the kernel since the file was opened, and since the last sync.
     written_bytes: u64,
     unsynced_bytes: u64,
+    latency: Arc<LatencyGauge>,
 }
 
 impl OutputFile {
@@ -41,19 +43,20 @@ impl OutputFile {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub(super) fn open(options: FileOptions) -> io::Result<Self> {
+    pub(super) fn open(options: FileOptions, latency: Arc<LatencyGauge>) -> io::Result<Self> {
         let mut open_options = OpenOptions::new();
         match options.mode {
             OpenMode::Create => open_options.write(true).create(true).truncate(true),
             OpenMode::Append => open_options.append(true).create(true),
         };
         let buffered = BufferedFile {
-            file: open_options.open(&options.path)?,
+            file: latency.measure(|| open_options.open(&options.path))?,
             sync_every_bytes: options.sync_every_bytes,
             cache: options.cache,
             buffer: Vec::with_capacity(BUFFER_BYTES),
             written_bytes: 0,
             unsynced_bytes: 0,
+            latency,
         };
         let finisher = options.rdb.map(|rdb| OutputFinisher::new(rdb.compress, rdb.checksum));
         Ok(Self { path: options.path, finisher, buffered })
@@ -110,17 +113,18 @@ impl OutputFile {
             self.buffered.write_all(&checksum).map_err(|error| ("write", error))?;
         }
         self.buffered.flush().map_err(|error| ("write", error))?;
-        self.buffered.file.sync_all().map_err(|error| ("sync", error))?;
-        std::fs::rename(&self.path, to).map_err(|error| ("rename", error))?;
+        let BufferedFile { file, latency, .. } = &self.buffered;
+        latency.measure(|| file.sync_all()).map_err(|error| ("sync", error))?;
+        latency.measure(|| std::fs::rename(&self.path, to)).map_err(|error| ("rename", error))?;
         // Without a directory fsync, a crash could undo the rename.
-        sync_directory_of(to).map_err(|error| ("sync the directory of", error))?;
+        latency.measure(|| sync_directory_of(to)).map_err(|error| ("sync the directory of", error))?;
         Ok(self.buffered.written_bytes)
     }
 }
 
 impl BufferedFile {
     fn write_through(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all(bytes)?;
+        self.latency.measure(|| self.file.write_all(bytes))?;
         self.written_bytes += bytes.len() as u64;
         self.unsynced_bytes += bytes.len() as u64;
         if let Some(every) = self.sync_every_bytes
@@ -137,11 +141,11 @@ impl BufferedFile {
         let end = self.written_bytes;
         let start = end - self.unsynced_bytes;
         let before = start.saturating_sub(self.unsynced_bytes);
-        sync_range(&self.file, start, end, libc::SYNC_FILE_RANGE_WRITE)?;
+        self.latency.measure(|| sync_range(&self.file, start, end, libc::SYNC_FILE_RANGE_WRITE))?;
         let wait = libc::SYNC_FILE_RANGE_WAIT_BEFORE
             | libc::SYNC_FILE_RANGE_WRITE
             | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-        sync_range(&self.file, before, start, wait)?;
+        self.latency.measure(|| sync_range(&self.file, before, start, wait))?;
         if self.cache == PageCachePolicy::Release
             && let Some(written) = NonZeroU64::new(start)
         {
@@ -154,7 +158,7 @@ impl BufferedFile {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.file.sync_data()?;
+        self.latency.measure(|| self.file.sync_data())?;
         self.unsynced_bytes = 0;
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! An error is reported once per file. Later jobs for that file are skipped, except for [`Job::Abandon`].
 
 mod file;
+mod latency;
 mod lock;
 mod thread;
 
@@ -20,6 +21,7 @@ use std::thread::JoinHandle;
 use pycluster_store::rdb::Piece;
 
 pub(crate) use file::{RDB_FILE_MEMORY_BYTES, sync_directory};
+pub(crate) use latency::LatencyGauge;
 pub use lock::DirectoryLockedError;
 pub(crate) use lock::FileLocks;
 use pycluster_system::waker::Waker;
@@ -141,6 +143,7 @@ struct ThreadHandle {
     jobs: Sender<Job>,
     reports: Receiver<JobReport>,
     thread: JoinHandle<()>,
+    latency: Arc<LatencyGauge>,
 }
 
 impl Disk {
@@ -177,6 +180,11 @@ impl Disk {
         self.pending_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the duration of the slowest recent or running write or fsync.
+    pub(crate) fn latency_us(&self, now_us: u64) -> u64 {
+        self.running.as_ref().map_or(0, |running| running.latency.latency_us(now_us))
+    }
+
     /// Returns the reports received since the last call.
     pub(crate) fn take_reports(&mut self) -> Vec<JobReport> {
         self.running.iter().flat_map(|running| running.reports.try_iter()).collect()
@@ -197,8 +205,9 @@ impl ThreadHandle {
         let (jobs, job_receiver) = channel();
         let (report_sender, reports) = channel();
         let worker = thread::Worker::new(job_receiver, report_sender, waker, Arc::clone(pending_bytes));
+        let latency = Arc::clone(&worker.latency);
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || worker.run())?;
-        Ok(Self { jobs, reports, thread })
+        Ok(Self { jobs, reports, thread, latency })
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender};
 use pycluster_system::waker::Waker;
 
 use super::file::OutputFile;
-use super::{DiskError, FileId, FileOptions, Job, JobReport, Outcome, WritePayload};
+use super::{DiskError, FileId, FileOptions, Job, JobReport, LatencyGauge, Outcome, WritePayload};
 
 /// Added to the data thread's nice value, which gives this thread a third of the data thread's scheduling
 /// weight.
@@ -30,6 +30,7 @@ pub(super) struct Worker {
     reports: Sender<JobReport>,
     waker: Option<Arc<Waker>>,
     pending_bytes: Arc<AtomicU64>,
+    pub(super) latency: Arc<LatencyGauge>,
     /// The open files. For a file that has failed, only the path is kept.
     files: HashMap<FileId, Result<OutputFile, PathBuf>>,
 }
@@ -41,7 +42,7 @@ impl Worker {
         waker: Option<Arc<Waker>>,
         pending_bytes: Arc<AtomicU64>,
     ) -> Self {
-        Self { jobs, reports, waker, pending_bytes, files: HashMap::new() }
+        Self { jobs, reports, waker, pending_bytes, latency: Arc::default(), files: HashMap::new() }
     }
 
     /// Executes jobs until all senders are dropped.
@@ -81,7 +82,7 @@ impl Worker {
 
     fn open(&mut self, file: FileId, options: FileOptions) {
         let path = options.path.clone();
-        let opened = OutputFile::open(options).map_err(|error| {
+        let opened = OutputFile::open(options, Arc::clone(&self.latency)).map_err(|error| {
             self.report_failure(file, "open", path.clone(), error);
             path
         });

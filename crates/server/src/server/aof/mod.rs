@@ -1,5 +1,6 @@
 //! Starts and stops the AOF according to the settings, and feeds it the replication stream.
 
+mod backpressure;
 mod rewrite;
 
 pub use rewrite::abort_rewrite;
@@ -10,15 +11,15 @@ use std::io;
 use pycluster_config::ConfigError;
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::log_lines;
+use rustix::fs::{Access, access};
 
 use super::Server;
-use crate::persistence::aof::{Directory, aof_paths};
 
 impl Server {
     /// Applies the AOF settings: enables or disables the AOF, and updates its fsync policy.
     ///
     /// # Errors
-    /// The files can't be opened. `appendonly` is then reset to `no`.
+    /// The directory is locked or not writable. `appendonly` is then reset to `no`.
     pub fn apply_aof_settings(&mut self, keyspace: &mut Keyspace) -> Result<(), ConfigError> {
         self.persistence.aof.set_fsync(self.config.aof.fsync);
         self.persistence.aof.set_compression(&self.stream.log, self.config.value_compression);
@@ -36,7 +37,7 @@ impl Server {
             (true, false) => self.enable_aof(keyspace),
             (false, true) => {
                 abort_rewrite(keyspace, self);
-                self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
+                self.persistence.aof.stop(&self.stream.log, self.replication_info(keyspace));
                 self.replication.release_aof_waits();
                 self.update_stream_enabled(keyspace);
                 Ok(())
@@ -49,11 +50,12 @@ impl Server {
         // Abort any rewrite that started while the AOF was off, because its base would miss the changes made
         // since the rewrite started.
         abort_rewrite(keyspace, self);
-        let directory = Directory::open_unchecked(aof_paths(&self.config));
         self.skip_unreplicated_changes(keyspace);
         let (fsync, offset) = (self.config.aof.fsync, self.stream.log.end());
         let locked = self.persistence.file_locks.lock_aof(&self.config).map_err(io::Error::other);
-        let started = locked.and_then(|()| self.persistence.aof.start(directory, true, fsync, offset));
+        // Creating a file would wait for a stalled disk. The first rewrite reports any other error.
+        let is_writable = |()| Ok(access(self.config.directory(), Access::WRITE_OK)?);
+        let started = locked.and_then(is_writable).and_then(|()| self.persistence.aof.enable(fsync, offset));
         if let Err(error) = started {
             log_lines::add(&format!("cannot create the append only file: {error}"));
             self.config.aof.enabled = false;
@@ -62,7 +64,6 @@ impl Server {
         }
         self.update_stream_enabled(keyspace);
         self.set_aof_timestamp();
-        self.persistence.aof.write_file_header(self.replication_info(keyspace), None);
         self.persistence.aof.rewrites.scheduled = true;
         Ok(())
     }
@@ -104,7 +105,7 @@ impl Server {
     pub(crate) fn pause_aof(&mut self, keyspace: &mut Keyspace) {
         if self.persistence.aof.is_enabled() {
             abort_rewrite(keyspace, self);
-            self.persistence.aof.flush_and_stop(&self.stream.log, self.replication_info(keyspace));
+            self.persistence.aof.stop(&self.stream.log, self.replication_info(keyspace));
         }
     }
 

@@ -1,31 +1,29 @@
 //! BGREWRITEAOF: writes a snapshot as the new AOF base.
 
 use std::io;
-use std::path::Path;
 
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::log_lines;
 
-use crate::persistence::aof::{BaseFormat, Directory, Event, aof_paths};
+use crate::persistence::aof::{BaseFormat, Event, aof_paths};
 use crate::persistence::disk::PageCachePolicy;
 use crate::persistence::snapshot::Purpose;
 use crate::server::{Core, Server, snapshots};
 
 impl Core {
-    /// Starts a scheduled rewrite unless a snapshot or script is running. Must be called between commands, so
-    /// that the snapshot and the new incremental file start at the same stream offset.
+    /// Starts a scheduled rewrite, or the snapshot of a prepared one, unless a snapshot or script is running.
+    /// Must be called between commands, so that the snapshot and the new incremental file start at the same
+    /// stream offset.
     #[inline]
     pub fn rewrite_if_scheduled(&mut self) {
-        if self.server.persistence.aof.rewrites.scheduled
+        let aof = &self.server.persistence.aof;
+        if (aof.rewrites.scheduled || aof.is_prepared())
             && self.server.persistence.snapshots.running.is_none()
             && !self.server.scripting.scripts.is_busy()
             && !self.server.persistence.loading.is_active()
             && !self.server.replication.is_loading_snapshot
         {
-            self.server.resume_aof(&mut self.keyspace);
-            if self.server.persistence.aof.rewrites.scheduled {
-                begin_rewrite(&mut self.keyspace, &mut self.server);
-            }
+            advance_rewrite(&mut self.keyspace, &mut self.server);
         }
     }
 
@@ -59,72 +57,61 @@ impl Core {
         // Local clients or the primary may be waiting for the data that has become durable.
         server.replication.acks_changed = true;
         server.send_ack();
+        server.reject_postponed_writes_if_failed(keyspace);
         for event in server.persistence.aof.take_events() {
             match event {
-                Event::Rotated(Ok(())) => {}
-                Event::Rotated(Err(error)) => {
-                    log_lines::add(&format!("cannot create a new incremental append only file: {error}"));
-                    // Cancelling the snapshot also fails the rewrite.
-                    snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
+                Event::Prepared(_, Ok(files)) => server.persistence.aof.set_prepared(files),
+                Event::Converted(Ok(())) => server.persistence.aof.install_base(BaseFormat::Aof),
+                Event::Prepared(_, Err(error)) | Event::Converted(Err(error)) => {
+                    fail_rewrite(server, &error.to_string());
                 }
-                Event::Converted(result) => {
-                    let result = result.and_then(|()| install_base_file(server, BaseFormat::Aof));
-                    if let Err(error) = result {
-                        on_snapshot_finished(server, Err(error.to_string()));
-                    }
-                }
-                Event::Installed(result) => on_base_installed(server, result),
+                Event::Installed(_, result) => on_base_installed(server, result),
                 Event::RewriteNeeded => server.persistence.aof.rewrites.request_repair(),
             }
         }
     }
 }
 
-fn begin_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
-    let (path, folder) = match server.persistence.aof.temporary_base_path() {
-        // The directory may have been deleted while the AOF was enabled.
-        Some(path) if path.parent().is_some_and(Path::is_dir) => (path, Ok(())),
-        _ => {
-            let directory = Directory::open_unchecked(aof_paths(&server.config));
-            (directory.temporary_base_path(), directory.create_directory())
-        }
-    };
-    let place = server.replication_info(keyspace);
-    server.persistence.aof.rotate(&server.stream.log, place, server.stream_db());
-    server.persistence.aof.rewrites.begin(server.now);
-    if let Err(error) = folder.and_then(|()| {
+#[cold]
+fn advance_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
+    if server.persistence.aof.rewrites.scheduled {
+        server.resume_aof(keyspace);
+    }
+    let (position, db) = (server.replication_info(keyspace), server.stream_db());
+    let aof = &mut server.persistence.aof;
+    let result = if let Some(path) = aof.begin_files(&server.stream.log, position, db) {
         snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, PageCachePolicy::Release)
-    }) {
-        on_snapshot_finished(server, Err(error.to_string()));
+    } else if aof.rewrites.scheduled && !aof.rewrites.is_running() {
+        aof.rewrites.begin(server.now);
+        aof.prepare_rewrite(aof_paths(&server.config))
+    } else {
+        Ok(())
+    };
+    if let Err(error) = result {
+        fail_rewrite(server, &error.to_string());
     }
 }
 
 /// Continues the rewrite after its snapshot has been written and renamed, or has failed.
 pub(crate) fn on_snapshot_finished(server: &mut Server, result: Result<(), String>) {
+    let aof = &mut server.persistence.aof;
     let started = result.and_then(|()| {
-        let next = if server.config.aof.use_rdb_preamble {
-            install_base_file(server, BaseFormat::Rdb)
-        } else {
-            convert_base_to_commands(server)
-        };
-        next.map_err(|error| error.to_string())
+        if server.config.aof.use_rdb_preamble {
+            aof.install_base(BaseFormat::Rdb);
+            return Ok(());
+        }
+        // The snapshot is a point-in-time view, so keep the keys that have expired since.
+        let options = server.config.load_options(i64::MIN);
+        aof.convert_to_commands(options, server.config.databases as usize).map_err(|error| error.to_string())
     });
     if let Err(reason) = started {
-        log_lines::add(&format!("rewriting the append only file failed: {reason}"));
-        server.persistence.aof.abort_rewrite(server.now);
+        fail_rewrite(server, &reason);
     }
 }
 
-fn install_base_file(server: &mut Server, format: BaseFormat) -> io::Result<()> {
-    server.persistence.aof.install_base(format, || Directory::open_unchecked(aof_paths(&server.config)))
-}
-
-fn convert_base_to_commands(server: &mut Server) -> io::Result<()> {
-    let fresh = || Directory::open_unchecked(aof_paths(&server.config)).temporary_base_path();
-    let path = server.persistence.aof.temporary_base_path().unwrap_or_else(fresh);
-    // The snapshot is a point-in-time view, so keep the keys that have expired since.
-    let options = server.config.load_options(i64::MIN);
-    server.persistence.aof.convert_to_commands(path, options, server.config.databases as usize)
+fn fail_rewrite(server: &mut Server, reason: &str) {
+    log_lines::add(&format!("rewriting the append only file failed: {reason}"));
+    server.persistence.aof.fail_rewrite(server.now);
 }
 
 fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
@@ -137,7 +124,7 @@ fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
         }
         Err(error) => {
             log_lines::add(&format!("cannot install the rewritten append only file: {error}"));
-            server.persistence.aof.abort_rewrite(server.now);
+            server.persistence.aof.fail_rewrite(server.now);
         }
     }
 }
@@ -145,6 +132,5 @@ fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
 /// Aborts a running rewrite because the AOF is being stopped or restarted.
 pub fn abort_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
     snapshots::cancel_snapshot(keyspace, server, Purpose::Rewrite);
-    server.persistence.aof.cancel_task();
-    server.persistence.aof.rewrites.cancel();
+    server.persistence.aof.cancel_rewrite();
 }

@@ -198,6 +198,7 @@ impl Server {
     /// one at `offset`.
     pub fn invalidate_history_offsets(&mut self, offset: u64) {
         self.fail_deferred_replies(|_| true);
+        self.waiting.deferred.fsynced_on_replica = 0;
         self.reset_change_tracking();
         for client in self.clients.others_mut() {
             let session = &mut client.session;

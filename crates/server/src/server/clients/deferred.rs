@@ -48,6 +48,8 @@ pub struct DeferredClients {
     pub(super) confirmed: (u64, Durability),
     /// Whether `consistency` was `acks_changed` when the settings were last applied.
     pub(super) is_acknowledged: bool,
+    /// The highest offset of this history that a replica has reported as fsynced.
+    pub fsynced_on_replica: u64,
 }
 
 impl DeferredClients {
@@ -95,9 +97,13 @@ impl Client {
             let cause = match mark.condition {
                 ReleaseCondition::Durable(Durability { replicas: wanted, .. }) => {
                     let acknowledged_count = reached.replicas_acked_count(mark.offset);
-                    Some(format!(
-                        "is confirmed by {acknowledged_count} of {wanted} replicas within {timeout_ms} ms"
-                    ))
+                    Some(if acknowledged_count < usize::from(wanted) {
+                        format!(
+                            "is confirmed by {acknowledged_count} of {wanted} replicas within {timeout_ms} ms"
+                        )
+                    } else {
+                        format!("is not fsynced to the append-only file within {timeout_ms} ms")
+                    })
                 }
                 ReleaseCondition::Never => {
                     Some("was not confirmed before this node stopped being the primary".to_owned())
@@ -172,6 +178,23 @@ impl Server {
             self.waiting.deferred.confirmed = (before.max(now), durability);
         }
         reached
+    }
+
+    /// Keeps the clients of a demoted primary from waiting for a stalled disk. This node's file is now one
+    /// replica's file among others, so any replica's fsync is as good. The remaining replies get a deadline.
+    /// [`Self::fail_deferred_replies`] must follow.
+    pub(crate) fn limit_fsync_waits(&mut self) {
+        let deadline_us = self.now.monotonic_us + self.config.ack_timeout_ms() as u64 * 1_000;
+        let deferred = &self.waiting.deferred;
+        for key in &deferred.clients {
+            let Some(client) = self.clients.get_mut(*key) else { continue };
+            for mark in &mut client.session.deferred.marks {
+                if let ReleaseCondition::Durable(durability) = &mut mark.condition {
+                    durability.on_disk &= mark.offset > deferred.fsynced_on_replica;
+                    mark.deadline_us.get_or_insert(deadline_us);
+                }
+            }
+        }
     }
 
     /// Fails each unconfirmed deferred reply if `is_unreachable` returns true for its durability. The errors

@@ -24,12 +24,13 @@ impl Server {
                 .waiting
                 .pauses
                 .writes
-                .difference(WritePause::SLOT_MIGRATION | WritePause::MESSAGES)
+                .difference(WritePause::SLOT_MIGRATION | WritePause::MESSAGES | WritePause::DISK)
                 .is_empty())
             || (is_fenced && self.waiting.pauses.writes.contains(WritePause::SWITCHOVER))
             || (is_fenced
                 && self.waiting.pauses.are_slots_paused()
                 && self.ownership.may_use_paused_slot(flags, slot))
+            || self.waits_for_disk(flags)
             || client.is_some_and(|pause| writes || pause.all)
     }
 }

@@ -46,9 +46,10 @@ impl Core {
             }
             server.unblock_clients_on_demotion();
             server.discard_withheld_output();
-            // A reply that waits only for the fsync can still succeed: the append-only file continues until a
-            // full sync.
+            server.limit_fsync_waits();
             server.fail_deferred_replies(|durability| durability.replicas > 0);
+            // The writes that wait for this node's disk must now go to the new primary.
+            server.waiting.pauses.wake_clients(&mut server.clients, &mut self.keyspace);
         }
         let mut upstream = Upstream::new(host.to_owned(), port, server.now.monotonic_us);
         upstream.down_since_us = down_since_us;
@@ -192,10 +193,10 @@ impl Server {
     pub(super) fn check_upstream(&mut self) {
         let now_us = self.now.monotonic_us;
         let timeout_us = self.config.replication.timeout_s as u64 * 1_000_000;
+        let is_unread = self.replication.is_loading_snapshot || self.is_upstream_paused();
         let Some(upstream) = &mut self.replication.upstream else { return };
         let Some(key) = upstream.client else { return };
-        if self.replication.is_loading_snapshot {
-            // The link is not read during the load.
+        if is_unread {
             upstream.last_received_us = now_us;
         } else if now_us.saturating_sub(upstream.last_received_us) > timeout_us {
             upstream.close_reason =

@@ -28,8 +28,10 @@ impl Core {
 
     /// Reports the conditions that make this node a poor candidate for promotion. Python does not poll them.
     fn report_degraded_state(&mut self) {
+        let is_disk_slow = self.server.is_disk_slow();
         let Server { replication, persistence, .. } = &mut self.server;
-        let is_degraded = !persistence.saves.last_succeeded
+        let is_degraded = is_disk_slow
+            || !persistence.saves.last_succeeded
             || persistence.aof.failure().is_some()
             || self.keyspace.search.is_backfilling();
         if std::mem::replace(&mut replication.was_degraded, is_degraded) || is_degraded {

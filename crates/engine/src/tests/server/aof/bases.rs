@@ -210,7 +210,7 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
     let mut first = try_start(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
     append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
-    while first.core.server.persistence.aof.task.is_none() {
+    while !first.core.server.persistence.aof.is_converting() {
         run_persistence_step(&mut first);
     }
     for line in ["CONFIG SET appendonly no", "SET more 1", "CONFIG SET appendonly yes"] {

@@ -47,6 +47,8 @@ fn write_durability(server: &Server, fields: &mut Fields) {
     }
     fields.add("full_sync_unsaved", u8::from(has_persistence && saves.is_sync_unsaved));
     fields.add("rdb_last_successful_save", saves.succeeded_count);
+    fields.add("write_stall_ms", server.write_stall_ms());
+    fields.add("disk_latency_ms", server.disk_latency_ms());
     if server.config.aof.enabled {
         fields.add("aof_fsynced_offset", aof.loadable_offset().map_or(-1, |offset| offset as i64));
     }
