@@ -9,6 +9,7 @@ from a later release, which must work without these fields.
 A field is encoded under its attribute name, unless :func:`wire_names` pins another name.
 """
 
+import abc
 import enum
 import types
 import typing
@@ -77,6 +78,21 @@ class SharedRecord:
 _shared_records: WeakValueDictionary[tuple[type, bytes], SharedRecord] = WeakValueDictionary()
 
 
+class PackedRecord(abc.ABC):
+    """The base class of records that encode themselves as bytes once a map of their fields is too slow."""
+
+    __slots__ = ()
+
+    @abc.abstractmethod
+    def pack(self) -> bytes | None:
+        """Return the packed record, or None to encode its fields."""
+
+    @classmethod
+    @abc.abstractmethod
+    def unpack(cls, packed: bytes) -> "PackedRecord":
+        """Decode the result of `pack`. Raises `ValueError` or `TypeError` for invalid input."""
+
+
 def wire_names(**names: str) -> Callable[[C], C]:
     """Class decorator that encodes fields under other names, given as `attribute="wire_name"`.
 
@@ -135,6 +151,8 @@ def codec_of(kind: Any) -> Codec:
         return _enum_codec(kind)
     if isinstance(kind, type) and issubclass(kind, SharedRecord):
         return _shared_record_codec(kind)
+    if isinstance(kind, type) and issubclass(kind, PackedRecord):
+        return _packed_record_codec(kind)
     if isinstance(kind, type) and attrs.has(kind):
         return _record_codec(kind)
     raise TypeError(f"{kind!r} cannot be part of a message")
@@ -222,6 +240,20 @@ def _shared_record_codec(kind: type[SharedRecord]) -> Codec:
         return decode_new(plain) if known is None else known
 
     return Codec(attrgetter("_plain"), decode)
+
+
+def _packed_record_codec(kind: type[PackedRecord]) -> Codec:
+    fields = _record_codec(typing.cast(Any, kind))
+
+    def decode(plain: object) -> object:
+        if type(plain) is not bytes:
+            return fields.decode(plain)
+        try:
+            return kind.unpack(plain)
+        except (ValueError, TypeError, cbor2.CBORDecodeError) as exc:
+            raise _MismatchError(f"is invalid: {exc.args[0] if exc.args else exc}") from exc
+
+    return Codec(lambda record: record.pack() or fields.encode(record), decode)
 
 
 @cache

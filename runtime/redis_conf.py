@@ -167,6 +167,9 @@ def quote(word: str) -> str:
 
 def split_args(line: str) -> list[str]:
     """Split a line into arguments, resolving quotes and escapes. Raises ValueError for invalid quoting."""
+    if line.isascii() and line.isprintable() and '"' not in line and "'" not in line:
+        # The rules of thousands of users take this path.
+        return line.split()
     # Each argument is round-tripped through bytes, because one escape may be part of a multi-byte character.
     args: list[str] = []
     index = 0

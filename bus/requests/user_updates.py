@@ -25,7 +25,8 @@ class ValidatedChanges:
 
     def record(self, change: ChangeSettings, *, now_ms: int) -> None:
         """Record that this host was asked whether its nodes can apply `change`."""
-        self._validated = [*self._validated, (now_ms, change)][-VALIDATED_CHANGES_MAX:]
+        recent = (each for each in self._validated if now_ms - each[0] <= COMMIT_WINDOW_MS)
+        self._validated = [*recent, (now_ms, change)][-VALIDATED_CHANGES_MAX:]
 
     def user_update(
         self, sent_settings: ClusterSettings | None, cluster_map: ClusterMap, node_id: NodeId, *, now_ms: int

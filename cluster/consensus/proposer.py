@@ -41,6 +41,8 @@ from pycluster.cluster.messages.peers import (
 
 RESEND_INTERVAL_MS = 250
 """A request that has had no reply for this long is sent again."""
+LARGE_RESEND_INTERVAL_MS = 1_000
+"""The same for a map with megabytes of users, whose copies would delay the leases on the same link."""
 
 ELECTION_TIMEOUT_MS = 700
 """A coordinator may be replaced after this long without a heartbeat, which is nearly three heartbeat
@@ -330,6 +332,8 @@ class Coordinator:
         if not isinstance(state, _Leading):
             return
         state.last_contact_ms[sender] = now_ms
+        if state.cluster_map.settings.is_large and now_ms < state.resend_ms:
+            return
         if state.proposed is None and sender in _joint_voters(state.cluster_map) - state.accepted_by:
             # The voter missed this version, and bases its reports on an older map.
             self._outbox.send(sender, Accept(ballot=self.ballot, cluster_map=state.cluster_map))
@@ -426,7 +430,8 @@ class Coordinator:
     def _send_accepts(self, state: _Leading, now_ms: int, up_to_date: Collection[HostId] = ()) -> None:
         if state.proposed is None:
             return
-        state.resend_ms = now_ms + RESEND_INTERVAL_MS
+        is_large = state.proposed.settings.is_large
+        state.resend_ms = now_ms + (LARGE_RESEND_INTERVAL_MS if is_large else RESEND_INTERVAL_MS)
         full_accept = Accept(ballot=self.ballot, cluster_map=state.proposed)
         change = AcceptDelta(ballot=self.ballot, delta=compute_delta(state.cluster_map, state.proposed))
         for voter in sorted(_joint_voters(state.proposed) - state.accepted_by):

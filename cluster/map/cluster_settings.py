@@ -2,6 +2,7 @@
 
 import hashlib
 from bisect import bisect_left
+from collections import deque
 from collections.abc import Mapping
 from functools import cached_property
 from operator import attrgetter
@@ -11,7 +12,7 @@ import cbor2
 from attrs.validators import instance_of
 
 from pycluster.cluster.view import is_counter
-from pycluster.cluster.wire import to_plain
+from pycluster.cluster.wire import PackedRecord, to_plain
 
 SETTINGS_LENGTH_MAX = 256 * 1024
 """The total length of all names and values that release 0.8.0 accepts."""
@@ -37,7 +38,7 @@ class ClusterSetting:
 
 
 @attrs.frozen(kw_only=True)
-class ClusterSettings:
+class ClusterSettings(PackedRecord):
     """All cluster-wide settings, sorted by name.
 
     `version` is the map version that last changed them. A change quotes it as its precondition.
@@ -80,11 +81,33 @@ class ClusterSettings:
     @cached_property
     def encoded(self) -> bytes:
         """The settings' part of the map's digest. Equal settings have the same bytes on every host."""
-        if not self.is_large:
-            return cbor2.dumps(to_plain(self))
         # A bus retains many versions, and hashes these bytes again for each failover.
-        fields = [(each.name, each.value, each.version) for each in self.entries]
-        return hashlib.blake2b(cbor2.dumps((self.version, fields))).digest()
+        return hashlib.blake2b(packed).digest() if (packed := self.pack()) else cbor2.dumps(to_plain(self))
+
+    def pack(self) -> bytes | None:
+        """Return the encoding of large settings: the version and an array of entries, in CBOR."""
+        if not self.is_large:
+            return None
+        if packed := next((packed for packed, each in [*_recently_packed] if each is self), None):
+            return packed
+        packed = cbor2.dumps((self.version, [(each.name, each.value, each.version) for each in self.entries]))
+        _recently_packed.append((packed, self))
+        return packed
+
+    @classmethod
+    def unpack(cls, packed: bytes) -> "ClusterSettings":
+        """Decode the result of `pack`."""
+        if settings := next((each for known, each in [*_recently_packed] if known == packed), None):
+            return settings
+        version, rows = cbor2.loads(packed)
+        entries = (ClusterSetting(name=name, value=value, version=number) for name, value, number in rows)
+        settings = cls(version=version, entries=tuple(entries))
+        _recently_packed.append((packed, settings))
+        return settings
+
+
+_recently_packed: deque[tuple[bytes, ClusterSettings]] = deque(maxlen=3)
+"""The committed, accepted and proposed settings, which every save, election and resend encodes again."""
 
 
 @attrs.frozen(kw_only=True)

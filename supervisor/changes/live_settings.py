@@ -54,6 +54,8 @@ _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 _BUSY_ERROR = "BUSY"
 _UNAFFECTED_TIMEOUT_S = 0.25
 """How long a change waits for a node that it does not affect."""
+_USERS_PER_BATCH = 500
+"""Few enough commands for a busy node to answer them within the timeout."""
 _LIMITS_TIMEOUT_S = 2.0
 _LIMITS_POLL_INTERVAL_S = 0.01
 
@@ -384,7 +386,11 @@ def _change_users(target: Target, settings: Mapping[str, str], selected_users: C
     others = [
         name for name in existing if name not in wanted and (not selected_users or name in selected_users)
     ]
-    replies = execute(target, [*commands, *([("ACL", "DELUSER", *others)] if others else [])])
+    commands += [("ACL", "DELUSER", *others)] if others else []
+    batches = (
+        commands[start : start + _USERS_PER_BATCH] for start in range(0, len(commands), _USERS_PER_BATCH)
+    )
+    replies = [reply for batch in batches for reply in execute(target, batch)]
     return [str(reply) for reply in replies if isinstance(reply, hiredis.ReplyError)]
 
 

@@ -18,11 +18,13 @@ from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
 from support.single_node import single_node_cluster
+from support.users import set_users
 from support.waiting import wait_until
 from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import client_factory
+from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory.node_settings import eviction_policy
@@ -377,3 +379,37 @@ def test_revoked_password_stays_revoked_through_upgrades_and_a_rollback(before: 
             assert new.config.settings["requirepass"] == f"current {number}"
     finally:
         new.run("down")
+
+
+@pytest.mark.timeout(0)
+def test_map_full_of_tombstones_recovers_once_all_hosts_are_upgraded(
+    before: Path, hosts: tuple[Host, ...], tmp_path: Path
+) -> None:
+    if (before / "cluster/map/deleted_users.py").exists():
+        pytest.skip("the old version already drops tombstones")
+    installed = [tmp_path / f"installed-{number}" for number in range(2)]
+    for place in installed:
+        place.symlink_to(before / ".venv")
+    first, second = (
+        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
+        for host, place in zip(hosts, installed, strict=False)
+    )
+    first.up("--nodes", "1", "--replicas", "0")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    used = sum(each.size_bytes for each in first.cluster_map.settings.entries)
+    set_users(first.cli, {f"{number:0123}": "" for number in range((SETTINGS_LENGTH_MAX - used) // 128)})
+    creation = ("acl", "set", "ada", "on", ">secret", "~" + "x" * 200)
+    install(installed[0], CHECKOUT / ".venv")
+    first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    assert "while a host may run release 0.8.0" in first.cli.run(*creation).stderr
+    install(installed[1], CHECKOUT / ".venv")
+    second.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
+    first.cli.succeed(*creation)
+    for host in (first, second):
+        wait_until(lambda: host.directory.config_file.stat().st_size < 20_000, "the compaction")  # noqa: B023
+        assert sorted(host.node().acl_users()) == ["ada", "application", "default"]
+    for place in installed:
+        install(place, before / ".venv")
+    first.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
+    second.cli.succeed("acl", "delete", "ada")

@@ -3,10 +3,11 @@
 from collections.abc import Mapping
 
 import attrs
+import cbor2
 import pytest
 from unit.cluster.test_recovery import two_host_cluster_map
 
-from pycluster.cluster.map import setting_limits
+from pycluster.cluster.map import cluster_settings, setting_limits
 from pycluster.cluster.map.changes import ChangeRejectedError
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX, ClusterSetting, ClusterSettings
@@ -20,7 +21,7 @@ from pycluster.cluster.map.fact_names import (
     TOMBSTONE_PREFIX,
 )
 from pycluster.cluster.map.setting_changes import ChangeSettings, CommitSettings
-from pycluster.cluster.wire import from_plain, to_plain
+from pycluster.cluster.wire import MessageError, from_plain, to_plain
 
 EMPTY = two_host_cluster_map()
 FIRST, SECOND = EMPTY.hosts_by_id
@@ -122,3 +123,19 @@ def test_delta_of_large_settings_has_only_the_changed_entries() -> None:
     plain = to_plain(compute_delta(before, after))
     assert len(repr(plain)) < 1_000
     assert apply_delta(before, from_plain(MapDelta, plain, "delta")) == after
+
+
+def test_large_settings_are_packed_and_invalid_bytes_are_rejected() -> None:
+    cluster_map = commit(full_of_tombstones(), {"user ada": "on"})
+    plain = to_plain(cluster_map)
+    cluster_settings._recently_packed.clear()
+    decoded = from_plain(ClusterMap, plain, "map")
+    assert (type(plain["common"]), decoded, decoded.digest) == (bytes, cluster_map, cluster_map.digest)
+    for packed in (
+        plain["common"][:-1],
+        cbor2.dumps(1),
+        cbor2.dumps((1, [("a", 1, 1)])),
+        cbor2.dumps(("1", [])),
+    ):
+        with pytest.raises(MessageError, match=r"map\.common is invalid"):
+            from_plain(ClusterMap, {**plain, "common": packed}, "map")

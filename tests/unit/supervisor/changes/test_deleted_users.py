@@ -10,6 +10,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+import trio
 from unit.supervisor.planning import TWO_HOSTS, observation
 
 from pycluster.bus.requests.user_updates import ValidatedChanges
@@ -116,7 +117,7 @@ class Host:
 
     def _apply(self) -> None:
         after = self.config.with_cluster_wide_settings(self._cluster.map.settings)
-        self.record.record_change(self.config, after)
+        trio.run(self.record.record_change, self.config, after)
         self.config = after
 
     @property
