@@ -476,6 +476,9 @@ class Host:
             cluster_map.version > self.cluster_map.version
             and cluster_map.cluster_id == self.cluster_map.cluster_id
         ):
+            self._gossip.forget_nodes(
+                self.cluster_map.members_by_id.keys() - cluster_map.members_by_id.keys()
+            )
             self.cluster_map = cluster_map
             self._peers = self._find_peers()
             self._distributor.record(cluster_map)

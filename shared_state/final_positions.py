@@ -45,6 +45,12 @@ def load_final_position(
         return None
 
 
+def delete_final_positions(directory: Path, node_id: NodeId) -> None:
+    """Delete the files of a removed node. Raises `OSError`."""
+    for is_full_stop in (False, True):
+        _path(directory, node_id, is_full_stop).unlink(missing_ok=True)
+
+
 def _path(directory: Path, node_id: NodeId, is_full_stop: bool) -> Path:
     suffix = ".stopped.json" if is_full_stop else ".json"
     return directory / FINAL_POSITIONS_DIRECTORY_NAME / f"{node_id}{suffix}"

@@ -147,6 +147,7 @@ class PubSubBridge:
                 hosts = {member.host_id for member in cluster_map.members} - {self._runner.host.host_id}
                 for host_id in self._scopes.keys() - hosts:
                     self._scopes.pop(host_id).cancel()
+                    self._reconnect_events.pop(host_id, None)
                 for host_id in hosts - self._scopes.keys():
                     self._scopes[host_id] = scope = trio.CancelScope()
                     tasks.start_soon(self._maintain_connection, host_id, scope)

@@ -63,6 +63,7 @@ class HistoryWriter:
     """
 
     def __init__(self, host: Host, directory: Path, processes: Mapping[Incarnation, WatchedProcess]) -> None:
+        self._host = host
         self._recorder = host.failovers
         self._directory = directory
         self._processes = processes
@@ -88,6 +89,8 @@ class HistoryWriter:
         heartbeat = watched.read_heartbeat()
         command = "" if heartbeat is None else heartbeat.running_command
         observed = Observation(exit_reason="hung" if watched.is_hung else "exited", command=command)
+        members = self._host.cluster_map.members_by_id
+        self._exits = {node_id: each for node_id, each in self._exits.items() if node_id in members}
         self._exits[incarnation.node_id] = incarnation, observed
 
     def write_committed(self, tasks: trio.Nursery) -> None:

@@ -46,6 +46,8 @@ class MapDistributor:
         self._retained[cluster_map.version] = cluster_map
         if len(self._retained) > RETAINED_VERSIONS_MAX:
             del self._retained[next(iter(self._retained))]
+        for host_id in self._learners.keys() - cluster_map.hosts_by_id.keys():
+            del self._learners[host_id]
         # Messages are cached per version, so that a message sent to many hosts is encoded only once.
         self._deltas.clear()
         self._has_reported_gap = False

@@ -51,6 +51,11 @@ class Controller:
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
         """Adopt a newly committed cluster map, and mark the shards that it changes for reconciliation."""
         before, self._cluster_map = self._cluster_map, cluster_map
+        if before is not None:
+            self.incarnations.forget(
+                before.hosts_by_id.keys() - cluster_map.hosts_by_id.keys(),
+                before.members_by_id.keys() - cluster_map.members_by_id.keys(),
+            )
         self._zones_may_differ = self._limits.may_differ = True
         known = {} if before is None or _affects_all_shards(before, cluster_map) else before.shards_by_id
         for shard in cluster_map.shards:

@@ -128,6 +128,13 @@ class Gossip:
             digest, _version_vector = self._summarize()
             self._outbox.send(self._rng.choice(peers), digest)
 
+    def forget_nodes(self, node_ids: set[NodeId]) -> None:
+        """Drop the state of nodes that have left the cluster."""
+        for known in self._known.values() if node_ids else ():
+            # A host without nodes sends no updates, so its last ones stay to carry its sequence number.
+            if remaining := {key: each for key, each in known.nodes.items() if key not in node_ids}:
+                known.nodes = remaining
+
     def next_deadline_ms(self) -> int:
         """Return when :meth:`handle_time` must next be called."""
         return self._next_anti_entropy_ms

@@ -83,6 +83,15 @@ class IncarnationTable:
         for primary, run_ids in replicas.items():
             self._last_up_to_date[primary.node_id] = primary, run_ids
 
+    def forget(self, host_ids: Iterable[HostId], node_ids: Iterable[NodeId]) -> None:
+        """Drop the reports of hosts and nodes that have left the cluster."""
+        for host_id in host_ids:
+            self._hosts.pop(host_id, None)
+            self._by_node = {key: each for key, each in self._by_node.items() if each[0] != host_id}
+        for node_id in node_ids:
+            self._last_up_to_date.pop(node_id, None)
+            self._final_positions.pop(node_id, None)
+
     def bus_incarnation(self, host_id: HostId) -> int | None:
         """Return a number that changes when a host's bus restarts, or None if the host has not reported."""
         known = self._hosts.get(host_id)

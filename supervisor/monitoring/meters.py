@@ -8,6 +8,9 @@ from pycluster.runtime import clock
 from pycluster.supervisor.monitoring.node_info import DatabaseState
 from pycluster.supervisor.monitoring.report.report import DatabaseReport, Usage
 
+SAMPLES_MAX = 64
+"""The processes whose previous sample is kept. This exceeds the number of ports."""
+
 
 class CommandRateMeter:
     """Computes per-database command rates from consecutive samples. The first rate covers the node's
@@ -22,8 +25,10 @@ class CommandRateMeter:
     ) -> tuple[DatabaseReport, ...]:
         """Return the rates of a node's databases. `process_key` identifies the node's process."""
         now_ms = clock.monotonic_ms()
-        since_ms, before = self._previous.get(process_key, (now_ms - int(uptime_s * 1_000), {}))
+        since_ms, before = self._previous.pop(process_key, (now_ms - int(uptime_s * 1_000), {}))
         self._previous[process_key] = (now_ms, databases)
+        if len(self._previous) > SAMPLES_MAX:
+            del self._previous[next(iter(self._previous))]
         seconds = max((now_ms - since_ms) / 1_000, 0.001)
         return tuple(
             DatabaseReport(
@@ -54,6 +59,7 @@ class UsageMeter:
         process = self._processes.get(pid)
         try:
             if process is None or not process.is_running():
+                self._processes = {key: each for key, each in self._processes.items() if each.is_running()}
                 process = self._processes[pid] = psutil.Process(pid)
                 process.cpu_percent()  # starts the interval of the next sample
                 times = process.cpu_times()

@@ -24,6 +24,7 @@ from pycluster.cluster.messages.membership import (
 )
 from pycluster.runtime.durability import PERSIST_TIMEOUT_S
 from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
+from pycluster.shared_state.final_positions import delete_final_positions
 from pycluster.supervisor.changes.checks.settings_validation import check_maxmemory_shares
 from pycluster.supervisor.changes.new_nodes import AddNodesOptions
 from pycluster.supervisor.changes.node_removal import node_names, plan_removal
@@ -279,6 +280,7 @@ class Membership:
             if (running := adoption.running_node(self._tree.directory, plan)) is not None:
                 shutdown_nosave(Target.for_local_node(self._tree.config, plan), running.identity)
             try:
+                delete_final_positions(self._tree.directory.path, plan.node_id)
                 shutil.rmtree(self._tree.directory.node_directory(plan))
             except FileNotFoundError:
                 # A previous supervisor already deleted them.

@@ -139,3 +139,13 @@ def test_update_about_an_unknown_host_is_dropped():
     member.poll(0)
     member.gossip.handle_update(HOSTS[1], GossipUpdate(host_id="f" * 40, since_seq=0, seq=9, nodes=()))
     assert set(member.gossip._known) == {HOSTS[0]}
+
+
+def test_removed_node_is_forgotten():
+    members = [GossipHost(host_id) for host_id in HOSTS]
+    members[0].nodes.set_members([members[0].node_id, removed := "9" * 40])
+    members[0].start_node("a")
+    exchange(members, 0)
+    assert removed in members[1].gossip._known[HOSTS[0]].nodes
+    members[1].gossip.forget_nodes({removed})
+    assert [*members[1].gossip._known[HOSTS[0]].nodes] == [members[0].node_id]

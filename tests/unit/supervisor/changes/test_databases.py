@@ -8,7 +8,7 @@ from pycluster.cli.commands.status import describe_database
 from pycluster.runtime import clock
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.planner import make_plan
-from pycluster.supervisor.monitoring.meters import CommandRateMeter
+from pycluster.supervisor.monitoring.meters import SAMPLES_MAX, CommandRateMeter
 from pycluster.supervisor.monitoring.node_info import DatabaseState, NodeInfo
 
 
@@ -32,6 +32,14 @@ def test_command_rate_is_measured_since_previous_sample(monkeypatch: pytest.Monk
     # A new incarnation of the node counts from zero again.
     [other] = meter.read("b", {0: DatabaseState(commands_count=10)}, uptime_s=1)
     assert other.commands_per_s == 10
+
+
+def test_command_rate_meter_forgets_replaced_processes() -> None:
+    meter = CommandRateMeter()
+    for number in range(2 * SAMPLES_MAX):
+        for process in ("running", str(number)):
+            meter.read(process, {}, uptime_s=1)
+    assert (len(meter._previous), "running" in meter._previous) == (SAMPLES_MAX, True)
 
 
 def test_start_keeps_its_databases_until_a_lower_count_is_committed() -> None:
