@@ -2,7 +2,7 @@
 
 import struct
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from pycluster.chaos.hosts import Host
@@ -59,8 +59,10 @@ def missing_address(host: Host) -> Iterator[None]:
 
 
 @contextmanager
-def wrong_clock(host: Host, *, offset_s: int) -> Iterator[None]:
+def wrong_clock(host: Host, *, offset_s: int) -> Iterator[Callable[[int], None]]:
     """Shift the wall clock of the host's new processes, and step it back after the block, as NTP would.
+
+    Yields a function that changes the offset.
 
     Raises:
         OSError: The library that shifts the clock could not be compiled.
@@ -71,10 +73,14 @@ def wrong_clock(host: Host, *, offset_s: int) -> Iterator[None]:
     if completed.returncode:
         raise OSError(f"cannot compile {library}: {completed.stderr.strip()}")
     with offset_file.open("wb", buffering=0) as file:
-        file.write(struct.pack("q", offset_s))
+
+        def set_offset(seconds: int) -> None:
+            file.seek(0)
+            file.write(struct.pack("q", seconds))
+
+        set_offset(offset_s)
         host.preload(library)
         try:
-            yield
+            yield set_offset
         finally:
-            file.seek(0)
-            file.write(struct.pack("q", 0))
+            set_offset(0)

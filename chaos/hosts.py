@@ -124,7 +124,7 @@ class Host:
         return describe_unhealthy(nodes, lambda node: f"{self.name}:{node.port}")
 
 
-BootFault = Callable[[Host], AbstractContextManager[None]]
+BootFault = Callable[[Host], AbstractContextManager[object]]
 
 
 class HostCluster:

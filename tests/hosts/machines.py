@@ -62,6 +62,13 @@ class Host(chaos_hosts.Host):
         super().power_cut()
         self.cli = attrs.evolve(self.cli, command_prefix=self._supervisor.command_prefix)
 
+    def preload(self, library: Path) -> None:
+        """Load a shared library into the host's new processes, including those of `cli`."""
+        super().preload(library)
+        self.cli = attrs.evolve(
+            self.cli, command_prefix=(*self.cli.command_prefix, "env", f"LD_PRELOAD={library}")
+        )
+
     def process(self, record: Path) -> ProcessIdentity | None:
         """Return the process that holds a pid record, also after a `power_cut`."""
         return record_holder(record)
