@@ -23,7 +23,7 @@ from pycluster.node._engine import Engine
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
-from pycluster.node.replication.misconf import write_rejection_reason
+from pycluster.node.replication.misconf import disk_delays, write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
 from pycluster.node.replication.shard_persistence import ShardSaver, has_persistence
 from pycluster.node.replication.slot_export import SlotExport
@@ -154,6 +154,7 @@ class ShardState:
             export=None if self._export is None else self._export.report(),
             entry_version=self._entry_version,
             write_error=write_rejection_reason(self._engine),
+            delays=disk_delays(self._engine),
             no_failover=self._engine.config_get(NO_FAILOVER_SETTING)[NO_FAILOVER_SETTING] == "yes",
             up_to_date_replicas=tuple(state["counting"]) if state["role"] == "primary" else (),
             is_syncing=is_syncing,

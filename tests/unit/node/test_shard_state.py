@@ -10,6 +10,7 @@ from trio.testing import wait_all_tasks_blocked
 from unit.node.fake_engine import EngineStandIn
 
 from pycluster.cluster.map.cluster_map import Incarnation
+from pycluster.cluster.messages.delays import Delays
 from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState
 from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS, ReplicationPosition
 from pycluster.node import _engine
@@ -40,6 +41,7 @@ class FakeEngine(EngineStandIn):
             NO_FAILOVER_SETTING: "no",
         }
         self.persistence_info = {"rdb_last_bgsave_status": "ok", "aof_last_write_status": "ok"}
+        self.persistence_info |= {"write_stall_ms": "0", "disk_latency_ms": "0"}
 
     def config_get(self, pattern: str) -> dict[str, str]:
         return self.settings
@@ -228,6 +230,12 @@ def test_persistence_failures_are_reported_as_write_errors(tmp_path: Path) -> No
     assert node.report().write_error == ""
     node.engine.persistence_info["aof_last_write_status"] = "err"
     assert node.report().write_error == "it cannot write its append-only file"
+
+
+def test_disk_delays_are_reported_rounded(tmp_path: Path) -> None:
+    node = NodeHarness(tmp_path, None)
+    node.engine.persistence_info |= {"write_stall_ms": "2251", "disk_latency_ms": "40"}
+    assert node.report().delays == Delays(write_stall_ms=2_000)
 
 
 def test_nofailover_flag_is_reported(tmp_path: Path) -> None:
