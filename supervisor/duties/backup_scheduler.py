@@ -56,11 +56,13 @@ class BackupScheduler:
         self._cluster_id = cluster_id
         self._take_backup = take_backup or self._run_backup_command
         self._changed = trio.Event()
+        self._store_lock = trio.Lock()
         self._retry_now = False
 
-    def set_schedule(self, schedule: Schedule) -> None:
+    async def set_schedule(self, schedule: Schedule) -> None:
         """Store a new schedule, and retry a failed backup immediately. Raises `OSError`."""
-        schedule.store(self._directory)
+        async with self._store_lock:
+            await trio.to_thread.run_sync(schedule.store, self._directory)
         self._retry_now = True
         self._changed.set()
 
@@ -96,15 +98,19 @@ class BackupScheduler:
             # A backup is in progress: it was started by another host, or by a supervisor that has since died.
             return min(schedule.every_s / 2, CHECK_INTERVAL_S_MAX)
         except OSError as exc:
-            self._record_failure(f"cannot use the backup folder {schedule.folder}: {exc.strerror or exc}")
+            await self._record_failure(
+                f"cannot use the backup folder {schedule.folder}: {exc.strerror or exc}"
+            )
             return CHECK_INTERVAL_S_MAX
         if problem:
-            self._record_failure(problem)
+            await self._record_failure(problem)
         return 0
 
-    def _record_failure(self, problem: str) -> None:
+    async def _record_failure(self, problem: str) -> None:
         log.error("backup failed: %s", problem)
-        Schedule.load(self._directory).with_failure(problem).store(self._directory)
+        async with self._store_lock:
+            schedule = Schedule.load(self._directory).with_failure(problem)
+            await trio.to_thread.run_sync(schedule.store, self._directory)
 
     async def _back_up_and_rotate(self, folder: Path, series: str) -> str:
         """Take a backup, and delete the oldest ones. Return an error message, or an empty string."""

@@ -75,7 +75,7 @@ class FollowerManager(HelperManager):
         self._settings: FollowerSettings | None = None
         self._may_run = trio.Event()
         self._to_restart: ProcessIdentity | None = None
-        self._reload_lock = trio.Lock()
+        self._reload_lock, self._error_lock = trio.Lock(), trio.Lock()
         self._is_replacing = False
         self._previous_settings: FollowerSettings | None = None
         """The settings to restore if the follower with the new settings fails."""
@@ -121,7 +121,10 @@ class FollowerManager(HelperManager):
         """
         async with self._reload_lock:
             await self._wait_for_replacement()
-            store_settings(self._directory, settings)
+            # A replacement may start during the write, and must not restore older settings.
+            self._previous_settings = None
+            await trio.to_thread.run_sync(store_settings, self._directory, settings)
+            await self._wait_for_replacement()
             return await self._apply(settings)
 
     async def _wait_for_replacement(self) -> None:
@@ -132,11 +135,11 @@ class FollowerManager(HelperManager):
         assert self._config is not None, "the process tree applies the config first"
         self._previous_settings, self._settings = self._settings, settings
         self._kept, self._rejection = None, ""
-        self._store_error("")
         self._log_offset = log_size(self._directory.follower_log)
         self._to_restart = self.identity if restarts else None
         self.apply_config(self._config)
         self._may_run.set()
+        await self._update_error("")
         if self._settings and not self._config.sharded_nodes:
             return StartResult("this host has no sharded nodes, so it runs no follower", has_failed=True)
         with trio.move_on_after(START_TIMEOUT_S):
@@ -219,13 +222,13 @@ class FollowerManager(HelperManager):
                 await self._reinstate(outdated, successor)
                 if successor:
                     await trio.to_thread.run_sync(self._delete_reports, successor)
-                self._reject(outdated, error)
+                await self._reject(outdated, error)
                 return outdated
             self._previous_settings = None
             await self._terminate(outdated)
             if successor and self._is_stopping:
                 await self._terminate(successor)
-            self._store_error("" if successor and successor.is_alive() else error)
+            await self._update_error("" if successor and successor.is_alive() else error)
             return successor
         finally:
             self._is_replacing = False
@@ -236,7 +239,7 @@ class FollowerManager(HelperManager):
         """Start a second follower. Return it if it has started, and the reason if it is not working."""
         try:
             # The predecessor's lock moves with the file.
-            self._record_file.rename(self._directory.old_follower_pid_file)
+            await trio.Path(self._record_file).rename(self._directory.old_follower_pid_file)
             self._log_offset = log_size(self._directory.follower_log)
             successor = await self._forker.fork(request)
         except (OSError, StartError) as exc:
@@ -270,17 +273,17 @@ class FollowerManager(HelperManager):
             await self._terminate(successor)
         try:
             if lock_holder(self._directory.old_follower_pid_file):
-                self._directory.old_follower_pid_file.rename(self._record_file)
+                await trio.Path(self._directory.old_follower_pid_file).rename(self._record_file)
         except OSError as exc:
             log.error("cannot restore %s, so the previous follower stops: %s", self._record_file, exc)
             await self._terminate(predecessor)
 
-    def _reject(self, kept: ProcessIdentity, error: str) -> None:
+    async def _reject(self, kept: ProcessIdentity, error: str) -> None:
         """Restore the previous settings after a successor has failed, and do not try it again."""
         outcome = "the previous follower keeps running"
         if self._previous_settings not in (None, self._settings):
             try:
-                store_settings(self._directory, self._previous_settings)
+                await trio.to_thread.run_sync(store_settings, self._directory, self._previous_settings)
             except SupervisorError as exc:
                 outcome += f", but its options are not restored ({exc})"
             else:
@@ -290,12 +293,12 @@ class FollowerManager(HelperManager):
         self._rejection = f"the new follower has failed, so {outcome}:\n{error}"
         log.warning("%s", " ".join(self._rejection.splitlines()))
 
-    def _handle_exit(self, status: int | None) -> None:
+    async def _handle_exit(self, status: int | None) -> None:
         error, request = self._exit_error(status), self._current_request()
         # The error of a follower with earlier settings says nothing about the current settings.
         is_current = request is not None and not super()._is_outdated(request)
         has_failed = is_current and status in (STATUS_FAILED, STATUS_CONFIGURATION_ERROR)
-        self._store_error(error if has_failed else "")
+        await self._update_error(error if has_failed else "")
 
     def _exit_error(self, status: int | None) -> str:
         """Return the error that a follower has logged before its exit."""
@@ -303,6 +306,12 @@ class FollowerManager(HelperManager):
         error = logged_errors(path, since_bytes=self._log_offset)
         self._log_offset = log_size(path)
         return error or f"the process exited ({describe_exit_status(status)}); see {path}"
+
+    async def _update_error(self, error: str) -> None:
+        """Run `_store_error` in a thread, in the order of the calls, even if the caller is cancelled."""
+        with trio.CancelScope(shield=True):
+            async with self._error_lock:
+                await trio.to_thread.run_sync(self._store_error, error)
 
     def _store_error(self, error: str) -> None:
         path = self._directory.follower_error_file

@@ -111,7 +111,7 @@ class HelperManager(ABC):
         await self._terminate(outdated)
         return None
 
-    def _handle_exit(self, status: int | None) -> None:  # noqa: B027
+    async def _handle_exit(self, status: int | None) -> None:  # noqa: B027
         """React to an exit of the process. `status` is None if it is unknown."""
 
     def _descriptors(self) -> Sequence[int]:
@@ -153,7 +153,7 @@ class HelperManager(ABC):
             await identity.wait_for_exit()
             self.identity = None
             status = await self._forker.exit_status(identity.pid)
-            self._handle_exit(status)
+            await self._handle_exit(status)
             log.log(
                 logging.INFO if self._is_stopping else logging.WARNING,
                 "%s exited (%s), pid %d",

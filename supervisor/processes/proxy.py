@@ -102,7 +102,7 @@ class ProxyManager(HelperManager):
         async with self._replacement_lock:
             await super().stop()
 
-    def _handle_exit(self, status: int | None) -> None:
+    async def _handle_exit(self, status: int | None) -> None:
         self.last_exit = (0 if status == -signal.SIGTERM else status or 0, clock.monotonic_ms())
 
     def _is_applied(self) -> bool:

@@ -65,7 +65,7 @@ class DescribedHost:
         if schedule.folder and (wanted_schedule := schedule_with(schedule, facts)) != schedule:
             log.info("cluster-wide change: %s", wanted_schedule)
             with translate_file_errors("cannot store the backup schedule"):
-                self._backups.set_schedule(wanted_schedule)
+                await self._backups.set_schedule(wanted_schedule)
         await self._remove_closed_nodes()
         problems = await self._apply_ports(facts)
         if follower is not None and (wanted := follower_with(follower, facts)) != follower:

@@ -76,7 +76,9 @@ class PlanHandler:
             since, warnings = await self._commit(before, swaps)
             await self._record.record_command(request["options"], given)
             if "schedule" in request:
-                self._backups.set_schedule(attrs.evolve(read_duties(directory)[0], **request["schedule"]))
+                await self._backups.set_schedule(
+                    attrs.evolve(read_duties(directory)[0], **request["schedule"])
+                )
             dropped = await trio.to_thread.run_sync(
                 drop_node_overrides, directory, before, lambda plan: request["given"][plan.node_id]
             )

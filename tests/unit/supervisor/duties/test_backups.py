@@ -123,7 +123,7 @@ async def test_failure_is_reported_until_a_backup_succeeds(
     assert await watcher.poll() == []
     harness.problem = ""
     scheduler = BackupScheduler(harness.directory, lambda: CLUSTER, harness.take_backup)
-    scheduler.set_schedule(Schedule.load(harness.directory))
+    await scheduler.set_schedule(Schedule.load(harness.directory))
     with trio.move_on_after(60):
         await scheduler.run()
     assert last_backup_error(harness.directory, CLUSTER) == ""
@@ -196,12 +196,12 @@ async def test_schedule_change_applies_immediately(harness: BackupHarness, autoj
         tasks.start_soon(scheduler.run)
         await wait_all_tasks_blocked()
         await trio.sleep(120)
-        scheduler.set_schedule(
+        await scheduler.set_schedule(
             Schedule.load(harness.directory).with_options(folder=None, every="1m", keep=None)
         )
         await trio.sleep(1)
         assert len(harness.attempts_s) == 2
-        scheduler.set_schedule(
+        await scheduler.set_schedule(
             Schedule.load(harness.directory).with_options(folder="", every=None, keep=None)
         )
         await trio.sleep(7_200)
