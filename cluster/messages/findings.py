@@ -10,7 +10,7 @@ from pycluster.cluster.view import is_counter, is_hex_id
 from pycluster.cluster.wire import LATER
 
 _DEGRADING_KINDS = (
-    *("bus-link", "proxy-crash", "proxy-panic", "host-away", "waits"),
+    *("bus-link", "proxy-crash", "proxy-panic", "host-away", "waits", "stalled-disk"),
     *("description", "rejected-setting", "settings-lag"),
 )
 

@@ -46,7 +46,7 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.monitoring.sample import locate_node
 
 _CAUSES_FIRST = (
-    *("state", "disk", "slow-disk", "cpu-quota", "slow-cpu"),
+    *("state", "disk", "stalled-disk", "slow-disk", "cpu-quota", "slow-cpu"),
     *("secret", "certificate", "second-cluster", "replaced", "supervisor"),
     *("bus-port", "host-away", "bus-link", "trouble", "silent", "quorum", "proxy", "proxy-crash"),
     *("client-limit", "no-owner", "waits", "replication"),

@@ -231,7 +231,7 @@ def test_disk_is_slow(cluster: DiagnosedCluster) -> None:
             wait_until(
                 lambda: bool(primary.incr("count") and replica.info()["aof_pending_bio_fsync"]), "an fsync"
             )
-            cluster.expect(f"slow-disk .*fsync of .*{PORT}.* has taken [0-9.]+ s")
+            cluster.expect(f"(slow|stalled)-disk .*fsync of .*{PORT}.* has taken [0-9.]+ s")
         finally:
             tracer.kill()
 

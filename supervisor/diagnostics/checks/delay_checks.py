@@ -13,6 +13,8 @@ from pycluster.supervisor.wording import join_with_and
 
 DISK_PROBLEM_MS = 1_500
 """A shorter delay is only a note, because a healthy disk has such outliers under load."""
+STALL_MS = 2_000
+"""Once writes have waited this long, the cluster counts as degraded."""
 CPU_DELAY_MS_MIN = 900
 """Per second. A machine that is merely busy stays below this."""
 QUOTA_SAMPLE_S = 0.5
@@ -72,7 +74,8 @@ def _check_disk(
         or "failovers"
     )
     explains = _symptoms([each for each in nodes if each.delays.is_disk_slow])
-    yield Finding("slow-disk", where, problem, _DISK_REMEDY, affects, explains=explains)
+    kind = "stalled-disk" if any(each.delays.write_stall_ms >= STALL_MS for each in nodes) else "slow-disk"
+    yield Finding(kind, where, problem, _DISK_REMEDY, affects, explains=explains)
 
 
 def _check_cpu(cluster: CheckContext, where: str, nodes: Sequence[DelayedNode]) -> Iterator[Finding]:

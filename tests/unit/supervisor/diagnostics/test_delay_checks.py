@@ -51,6 +51,7 @@ def test_stalled_disk_precedes_the_outage_and_replaces_the_advice_to_restart() -
         "affects writes of 50 % of the sharded keys"
     )
     assert (outage.kind, outage.remedy) == ("waits", cause.remedy)
+    assert cause.degrades
 
 
 @pytest.mark.parametrize("delays", [Delays(disk_latency_ms=1_500), Delays(cpu_delay_ms=900)])
@@ -60,6 +61,7 @@ def test_other_hosts_report_the_same_problem(delays: Delays) -> None:
     remote = attrs.evolve(local, view=view, config=attrs.evolve(CONFIG, nodes=()))
     [here], [there] = check_delays(local, {}), check_delays(remote, {})
     assert not here.is_note
+    assert not here.degrades
     assert there == attrs.evolve(here, where=f"{here.where} on one")
 
 
