@@ -10,6 +10,7 @@ from typing import Protocol
 import attrs
 
 from pycluster.cluster.map.cluster_map import (
+    HOSTS_MAX,
     ClusterMap,
     HostId,
     HostRecord,
@@ -191,6 +192,8 @@ class AddHost:
     def apply(self, draft: ClusterMap) -> ClusterMap:
         if self.host.host_id in draft.hosts_by_id:
             raise ChangeRejectedError(f"host {self.host.host_id} is already part of the cluster")
+        if len(draft.hosts) >= HOSTS_MAX:
+            raise ChangeRejectedError(f"a cluster can have at most {HOSTS_MAX} hosts")
         return attrs.evolve(draft, hosts=(*draft.hosts, self.host))
 
 

@@ -33,6 +33,7 @@ from pycluster.cluster.view import (
 from pycluster.cluster.wire import LATER, SharedRecord, to_plain, wire_names
 from pycluster.runtime.zones import ZONE_CHARS_MAX
 
+HOSTS_MAX = 1_000
 VOTERS_MAX = 5
 DIGEST_BYTES = 8
 

@@ -1,6 +1,7 @@
 nav:
   - Command line: cli
   - settings.md
+  - limits.md
   - restore.md
   - redis-commands.md
   - additional-commands.md

@@ -275,20 +275,22 @@ def test_every_mode_matches_the_model(
 @pytest.mark.parametrize("uses_url", [False, True])
 def test_resumed_restore_completes_the_users(tmp_path: Path, uses_url: bool) -> None:
     name = "ada" if uses_url else "default"
-    with LocalCluster(nodes=2, replicas=0) as cluster:
-        with connect_endpoint("target", endpoints_by_port(cluster.directory)[0]) as client:
-            subject = Subject(cluster, {0: client})
-            client.set("key", "value")
-            subject.succeed(acl, "set", name, "on", ">secret", "~*", "+@all")
-            saved = client.execute_all("ACL", "LIST")
-            subject.succeed(backup, tmp_path / "backup")
-            subject.succeed(acl, *(("delete", name) if uses_url else ("set", name, "nopass")))
-            client.flushall()
-            options = [tmp_path / "backup", *(["--to", cluster.url] if uses_url else [])]
-            steps = iter(range(uses_url))
-            with pytest.MonkeyPatch.context() as monkeypatch:
-                interrupt_after(monkeypatch, lambda: next(steps, None) is None)
-                assert "rerun with --missing" in subject.run(restore, *options).output
-            assert client.get("key") == b"value"
-            subject.succeed(restore, *options, "--missing")
-            assert client.execute_all("ACL", "LIST") == saved
+    with (
+        LocalCluster(nodes=2, replicas=0) as cluster,
+        connect_endpoint("target", endpoints_by_port(cluster.directory)[0]) as client,
+    ):
+        subject = Subject(cluster, {0: client})
+        client.set("key", "value")
+        subject.succeed(acl, "set", name, "on", ">secret", "~*", "+@all")
+        saved = client.execute_all("ACL", "LIST")
+        subject.succeed(backup, tmp_path / "backup")
+        subject.succeed(acl, *(("delete", name) if uses_url else ("set", name, "nopass")))
+        client.flushall()
+        options = [tmp_path / "backup", *(["--to", cluster.url] if uses_url else [])]
+        steps = iter(range(uses_url))
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            interrupt_after(monkeypatch, lambda: next(steps, None) is None)
+            assert "rerun with --missing" in subject.run(restore, *options).output
+        assert client.get("key") == b"value"
+        subject.succeed(restore, *options, "--missing")
+        assert client.execute_all("ACL", "LIST") == saved

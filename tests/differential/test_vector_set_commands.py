@@ -150,7 +150,10 @@ def test_vlinks_has_the_same_bottom_layer(wires: tuple[Wire, Wire]) -> None:
     [
         ((b"VADD", b"k", b"VALUES", b"2", b"1", b"inf", b"a"), b"ERR invalid vector specification"),
         ((b"VADD", b"k", b"FP32", b"\xff" * 4, b"a"), b"ERR invalid vector specification"),
-        ((b"VADD", b"k", b"FP32", bytes(4 * 65_537), b"a"), b"ERR invalid vector specification"),
+        (
+            (b"VADD", b"k", b"FP32", bytes(4 * 65_537), b"a"),
+            b"ERR invalid vector specification, the limit is 65536 dimensions",
+        ),
         ((b"VADD", b"k", b"REDUCE", b"257", b"FP32", bytes(4 << 16), b"a"), b"ERR the projection is too"),
         ((b"VADD", b"k", b"REDUCE", b"256", b"FP32", bytes(4 << 16), b"a"), b"OOM"),
         ((b"VSIM", b"set", b"ELE", b"a", b"FILTER", b".n+" * 300_000 + b"1"), b"ERR VSIM exceeded search-"),

@@ -184,7 +184,7 @@ def test_invalid_commands_change_nothing(wire):
         CMS.INITBYDIM c 10 2 => -CMS: key already exists
         CMS.INITBYDIM new 0 2 => -CMS: invalid width
         CMS.INITBYDIM new 4294967296 2 => -CMS: invalid width
-        CMS.INITBYDIM new 1 1025 => -CMS: invalid depth
+        CMS.INITBYDIM new 1 1025 => -CMS: invalid depth, the limit is 1024
         CMS.INITBYDIM new 4294967295 1024 => -ERR the sketch would exceed 256 MiB; reduce its width or depth
         CMS.INITBYPROB new 0 0.1 => -CMS: invalid overestimation value
         CMS.INITBYPROB new 0.1 nan => -CMS: invalid prob value
@@ -210,7 +210,7 @@ def test_invalid_commands_change_nothing(wire):
         CMS.MERGE c 1 c WEIGHTS -1 => -CMS: MERGE overflow
         CMS.MERGE c 1 c WEIGHTS 2147483648 => -CMS: MERGE overflow
         TOPK.RESERVE s 1 => -TopK: key already exists
-        TOPK.RESERVE new 1000001 => -TopK: invalid k
+        TOPK.RESERVE new 1000001 => -TopK: invalid k, the limit is 1000000
         TOPK.RESERVE new 1 8 => -ERR wrong number of arguments for 'topk.reserve' command
         TOPK.RESERVE new 1 -8 7 0.9 => -TopK: invalid width
         TOPK.RESERVE new 1 8 0 0.9 => -TopK: invalid depth

@@ -69,7 +69,7 @@ impl fmt::Display for EditError {
         match self {
             Self::Path(error) => error.fmt(f),
             Self::TooDeep => write!(f, "the JSON document would be nested more than {DEPTH_MAX} levels deep"),
-            Self::TooLarge => f.write_str("the JSON document would grow too large"),
+            Self::TooLarge => f.write_str("the JSON document would exceed 500 MiB, or grow too much at once"),
             Self::IndexOutOfRange => f.write_str("index out of bounds"),
             Self::AmbiguousPath => {
                 f.write_str("wrong static path: a path that creates a member may only use names and indexes")

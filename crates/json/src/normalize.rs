@@ -37,7 +37,7 @@ impl Normalizer {
         let length = self.normalize_prefix(input, out)?;
         let reason = match input[length..].iter().position(|byte| !is_whitespace(*byte)) {
             Some(_) => "trailing characters",
-            None if out.len() - start > DOCUMENT_BYTES_MAX => "the value is too large",
+            None if out.len() - start > DOCUMENT_BYTES_MAX => "the JSON document would exceed 500 MiB",
             None => return Ok(()),
         };
         Err(ParseError { reason, offset: length })

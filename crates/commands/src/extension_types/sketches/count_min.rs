@@ -4,7 +4,7 @@ use pycluster_config::EventClass;
 use pycluster_protocol::{Category, CommandError};
 use pycluster_resp::{parse_double, parse_i64};
 use pycluster_sketch::count_min::{COUNTER_BYTES, CountMinSketch, MergeError, grid_for_error};
-use pycluster_sketch::grid::{Grid, GridError};
+use pycluster_sketch::grid::{DEPTH_MAX, Grid, GridError};
 use pycluster_store::collections::extension::{ExtensionType, ExtensionValue};
 use pycluster_store::dialect::Dialect;
 use pycluster_store::extension_types::count_min::TYPE;
@@ -34,6 +34,9 @@ fn initbydim(call: &mut Call<'_>) -> CommandResult {
     let [width, depth] = [2, 3].map(|index| parse_unsigned(call.args.get(index)).unwrap_or(0));
     let grid = Grid::new(width, depth).map_err(|error| match error {
         GridError::Width => CommandError::from_static("CMS: invalid width"),
+        GridError::Depth if depth > DEPTH_MAX => {
+            CommandError::new(format!("CMS: invalid depth, the limit is {DEPTH_MAX}"))
+        }
         GridError::Depth => CommandError::from_static("CMS: invalid depth"),
     })?;
     create(call, "cms.initbydim", grid)

@@ -3,8 +3,8 @@
 use pycluster_config::EventClass;
 use pycluster_protocol::{Category, CommandError};
 use pycluster_resp::parse_double;
-use pycluster_sketch::grid::{Grid, GridError};
-use pycluster_sketch::top_k::{ParameterError, Parameters, TopK};
+use pycluster_sketch::grid::{DEPTH_MAX, Grid, GridError};
+use pycluster_sketch::top_k::{K_MAX, ParameterError, Parameters, TopK};
 use pycluster_store::collections::extension::ExtensionType;
 use pycluster_store::extension_types::top_k::TYPE;
 
@@ -45,9 +45,15 @@ fn reserve(call: &mut Call<'_>) -> CommandResult {
     };
     let grid = Grid::new(width, depth).map_err(|error| match error {
         GridError::Width => CommandError::from_static("TopK: invalid width"),
+        GridError::Depth if depth > DEPTH_MAX => {
+            CommandError::new(format!("TopK: invalid depth, the limit is {DEPTH_MAX}"))
+        }
         GridError::Depth => CommandError::from_static("TopK: invalid depth"),
     })?;
     let parameters = Parameters::new(integer(2), grid, decay).map_err(|error| match error {
+        ParameterError::K if integer(2) > K_MAX => {
+            CommandError::new(format!("TopK: invalid k, the limit is {K_MAX}"))
+        }
         ParameterError::K => CommandError::from_static("TopK: invalid k"),
         ParameterError::Decay => {
             CommandError::from_static("TopK: invalid decay value. must be '<= 1' & '> 0'")

@@ -12,10 +12,27 @@ pub(crate) const EF_MAX: usize = 1_000_000;
 /// Parses `FP32 blob` or `VALUES count value...` at argument `index`. Returns the vector and the index of the
 /// next argument.
 pub(crate) fn parse_vector(call: &Call<'_>, index: usize) -> Result<(Vec<f32>, usize), CommandError> {
-    let (values, next) = read_vector(call, index).ok_or(INVALID_VECTOR)?;
+    let (values, next) = read_vector(call, index).ok_or_else(|| vector_error(call, index))?;
     // Redis accepts infinity and NaN, so the replication stream of a Redis primary can contain them.
     let is_finite = values.iter().fold(true, |is_finite, value| is_finite & value.is_finite());
     if is_finite || call.keys.is_replaying() { Ok((values, next)) } else { Err(INVALID_VECTOR) }
+}
+
+/// Returns the error for a vector that `read_vector` has rejected.
+fn vector_error(call: &Call<'_>, index: usize) -> CommandError {
+    let is_too_long = index + 1 < call.args.len()
+        && if call.is_keyword(index, "FP32") {
+            call.args.get(index + 1).len() > DIMENSIONS_MAX * size_of::<f32>()
+        } else {
+            parse_in_range(call.args.get(index + 1), DIMENSIONS_MAX + 1, usize::MAX).is_some()
+        };
+    if is_too_long {
+        CommandError::new(format!(
+            "ERR invalid vector specification, the limit is {DIMENSIONS_MAX} dimensions"
+        ))
+    } else {
+        INVALID_VECTOR
+    }
 }
 
 fn read_vector(call: &Call<'_>, index: usize) -> Option<(Vec<f32>, usize)> {
