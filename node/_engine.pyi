@@ -849,6 +849,12 @@ class RdbSplitter:
         `ValueError` if the snapshot is corrupt, has an unknown version or contains module values.
         """
 
+    def take_payload_part(self, bytes_min: int) -> tuple[bytes, bytes] | None:
+        """Return the key and the buffered bytes of an incomplete payload, if there are at least `bytes_min`.
+
+        The next key that `feed` returns has only the rest of that payload.
+        """
+
     @property
     def done(self) -> bool:
         """Whether the end of the snapshot has been reached."""

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from pycluster.client import AsyncCluster, ResponseError
 from pycluster.client.errors import OutOfMemoryError
 from pycluster.transfer.errors import TargetError
+from pycluster.transfer.large_values import ALWAYS_ACCEPTED_BYTES, LargeValueWriter, run_requests_async
 from pycluster.transfer.values import Command, execute_pipeline
 
 BATCH_KEYS_MAX = 100
@@ -16,19 +17,29 @@ async def copy_keys(source: AsyncCluster[bytes], target: AsyncCluster[bytes], ke
     """Overwrite or delete these keys in the target to match the source. Raises TargetError or
     ClusterError.
     """
+    large_values = LargeValueWriter()
     async for chunk in _batches(source, keys):
         # Use PTTL, because servers before 7.0 do not have PEXPIRETIME.
         replies = await execute_pipeline(
             source, [command for key in chunk for command in (("DUMP", key), ("PTTL", key))]
         )
-        commands = [_copy_command(*each) for each in zip(chunk, replies[::2], replies[1::2], strict=True)]
-        for key, reply in zip(
-            chunk, await execute_pipeline(target, commands, raise_on_error=False), strict=True
-        ):
-            if isinstance(reply, OutOfMemoryError):
-                raise TargetError(TARGET_FULL_MESSAGE) from reply
-            if isinstance(reply, ResponseError):
-                raise TargetError(f"the cluster rejected key {key!r:.100}: {reply}") from reply
+        commands: dict[bytes, Command] = {}
+        for key, payload, ttl_ms in zip(chunk, replies[::2], replies[1::2], strict=True):
+            if payload is None or ttl_ms == -2:
+                commands[key] = ("UNLINK", key)
+                continue
+            # PTTL returns -1 for a key without an expiry, but RESTORE expects 0.
+            ttl_arg, reply = max(ttl_ms, 1) if ttl_ms >= 0 else 0, None
+            if len(payload) > ALWAYS_ACCEPTED_BYTES:
+                reply = await run_requests_async(
+                    target, large_values.restore(key, ttl_arg, payload, [b"REPLACE"])
+                )
+                _check_reply(key, reply)
+            if reply is None:
+                commands[key] = ("RESTORE", key, ttl_arg, payload, "REPLACE")
+        replies = await execute_pipeline(target, [*commands.values()], raise_on_error=False)
+        for key, reply in zip(commands, replies, strict=True):
+            _check_reply(key, reply)
 
 
 TARGET_FULL_MESSAGE = "the cluster is out of memory: raise its maxmemory or add nodes"
@@ -53,8 +64,10 @@ async def _batches(source: AsyncCluster[bytes], keys: Sequence[bytes]) -> AsyncI
         yield batch
 
 
-def _copy_command(key: bytes, payload: bytes | None, ttl_ms: int) -> Command:
-    if payload is None or ttl_ms == -2:
-        return ("UNLINK", key)
-    # PTTL returns -1 for a key without an expiry, but RESTORE expects 0.
-    return ("RESTORE", key, max(ttl_ms, 1) if ttl_ms >= 0 else 0, payload, "REPLACE")
+def _check_reply(key: bytes, reply: object) -> None:
+    if isinstance(reply, OutOfMemoryError):
+        raise TargetError(TARGET_FULL_MESSAGE) from reply
+    if isinstance(reply, ResponseError | TargetError):
+        raise TargetError(f"the cluster rejected key {key!r:.100}: {reply}") from reply
+    if isinstance(reply, Exception):
+        raise reply

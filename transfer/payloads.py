@@ -9,7 +9,8 @@ Source: ``rdb.h`` and ``crc64.c`` of Redis.
 
 from functools import cache
 
-_VERSION_SLICE = slice(-10, -8)
+FOOTER_BYTES = 10
+_VERSION_SLICE = slice(-FOOTER_BYTES, -8)
 _CHECKSUM_SLICE = slice(-8, None)
 _VERSION_BY_MAX_TYPE = {15: 9, 19: 10, 21: 11}
 """Maps the highest type ID of each RDB version (streams, listpacks, listpack sets) to that version. Higher

@@ -10,6 +10,7 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import pack
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.errors import TargetError
+from pycluster.transfer.large_values import ALWAYS_ACCEPTED_BYTES, LargeValueWriter, run_requests_async
 from pycluster.transfer.replies import as_target_error, raise_first_error
 from pycluster.transfer.translation.command_catalog import (
     CommandCatalog,
@@ -17,13 +18,16 @@ from pycluster.transfer.translation.command_catalog import (
     unknown_keys_error,
 )
 from pycluster.transfer.translation.commands import CommandTable
+from pycluster.transfer.translation.stream import KeyRecord
 from pycluster.transfer.translation.translate import (
+    RESTORE_FLAGS,
     Action,
     Flush,
     ResolveKeys,
     SendCommand,
     Transaction,
     Translator,
+    restore_command,
 )
 
 BATCH_COMMANDS_MAX = 1_000
@@ -49,6 +53,7 @@ class Sink:
     def __init__(self, cluster: AsyncCluster[bytes], catalog: CommandCatalog) -> None:
         self._cluster = cluster
         self._catalog = catalog
+        self._large_values = LargeValueWriter()
         self._failed_batches = 0
         self.first_error = ""
 
@@ -71,8 +76,13 @@ class Sink:
         size = 0
         for action in actions:
             if isinstance(action, SendCommand | Transaction):
+                action_bytes = _action_size_bytes(action)
+                if action_bytes > ALWAYS_ACCEPTED_BYTES and not await self._accepts(action, action_bytes):
+                    # A copy of the keys can be sent in chunks.
+                    translator.changes.mark_dirty(action.keys)
+                    continue
                 batch.append(action)
-                size += _action_size_bytes(action)
+                size += action_bytes
                 if len(batch) >= BATCH_COMMANDS_MAX or size >= BATCH_BYTES_MAX:
                     await self._send(batch, translator)
                     batch, size = [], 0
@@ -81,10 +91,27 @@ class Sink:
             batch, size = [], 0
             if isinstance(action, Flush):
                 await self._flush_target()
+            elif isinstance(action, KeyRecord):
+                await self._restore_large_value(action, translator)
             else:
                 # The batch was sent first because it may have dirtied a key that this action uses.
                 batch += await self._resolve_keys(action, translator)
         await self._send(batch, translator)
+
+    async def _accepts(self, action: SendCommand | Transaction, size_bytes: int) -> bool:
+        limit = await run_requests_async(self._cluster, self._large_values.request_limit(action.keys[0]))
+        return size_bytes <= limit.size_bytes
+
+    async def _restore_large_value(self, record: KeyRecord, translator: Translator) -> None:
+        steps = self._large_values.restore(record.key, record.expiry_ms or 0, record.payload, RESTORE_FLAGS)
+        reply = await run_requests_async(self._cluster, steps)
+        if reply is None:
+            await self._send([restore_command(record)], translator)
+        elif isinstance(reply, TargetError):
+            raise TargetError(f"the cluster rejected key {_format_key(record.key)}: {reply}") from reply
+        elif isinstance(reply, Exception):
+            self._record_error(SendCommand((b"RESTOREFROM",), (record.key,)), reply)
+            translator.changes.mark_dirty((record.key,))
 
     async def _resolve_keys(self, action: ResolveKeys, translator: Translator) -> list[SendCommand]:
         if action.args is not None and (keys := await self._query_keys(action.args)) is not None:

@@ -29,7 +29,8 @@ values.
 READ_TIMEOUT_S = 60
 """The read timeout. A live source sends newlines while it creates the snapshot, and PING afterwards."""
 BATCH_ITEMS_MAX = 1_000
-"""Queued batches are merged until they hold this many keys and commands."""
+BATCH_BYTES_MAX = 4 * 1024 * 1024
+"""Queued batches are merged until they hold this many keys and commands, or this many bytes."""
 ACK_INTERVAL_S = 1.0
 FAILURES_MAX = 8
 """The limit on consecutive reconnect attempts that yield neither a complete snapshot nor a command."""
@@ -50,10 +51,14 @@ class Batch:
     snapshot_done: bool
     offset: int
     resyncs: int = 0
+    size_bytes: int = 0
+    """The size of the items in the replication stream."""
 
     def merged_with(self, other: "Batch") -> "Batch":
         """Merge this batch with the next one."""
-        return attrs.evolve(other, items=[*self.items, *other.items])
+        return attrs.evolve(
+            other, items=[*self.items, *other.items], size_bytes=self.size_bytes + other.size_bytes
+        )
 
 
 @attrs.define
@@ -212,8 +217,10 @@ class Source:
         sender: trio.MemorySendChannel[Batch],
     ) -> str:
         """Read until the link is lost, and return the reason."""
+        size_bytes = 0
         while True:
             if data:
+                size_bytes += len(data)
                 was_done = stream.snapshot_done
                 items = stream.feed(data)
                 if stream.snapshot_done and not was_done:
@@ -222,7 +229,10 @@ class Source:
                 # Send even an empty batch: it carries the offset and marks the end of the snapshot.
                 if stream.snapshot_done or items:
                     done = stream.snapshot_done
-                    await sender.send(Batch(items, done, stream.offset if done else -1, self.resyncs))
+                    await sender.send(
+                        Batch(items, done, stream.offset if done else -1, self.resyncs, size_bytes)
+                    )
+                    size_bytes = 0 if items else size_bytes
             # A connection reset would restart the snapshot, which is slower than waiting for TCP's backoff.
             receive = connection.receive_unless_stalled if stream.snapshot_done else connection.receive_some
             try:
@@ -253,7 +263,9 @@ class Source:
 
 def _merge_queued(batch: Batch, receiver: trio.MemoryReceiveChannel[Batch]) -> Batch:
     """Merge the batches that are already queued, to avoid one round trip per small batch."""
-    while len(batch.items) < BATCH_ITEMS_MAX and receiver.statistics().current_buffer_used:
+    while receiver.statistics().current_buffer_used:
+        if len(batch.items) >= BATCH_ITEMS_MAX or batch.size_bytes >= BATCH_BYTES_MAX:
+            break
         batch = batch.merged_with(receiver.receive_nowait())
     return batch
 

@@ -12,6 +12,8 @@ from pycluster.transfer.replies import decode, reply_to_dict
 
 ELEMENTS_MAX = 100
 """The approximate number of elements compared per collection, which bounds the cost of large collections."""
+COLLECTION_BYTES_MAX = 1024 * 1024
+"""Fewer elements are compared if they would exceed this size."""
 STRING_BYTES_MAX = 64 * 1024
 JSON_BYTES_MAX = 256 * 1024
 """A JSON document that uses more memory than this is compared only by its number of top-level members."""
@@ -36,12 +38,14 @@ class ValueSample:
         ttl_ms: The remaining TTL, or negative if the key does not expire.
         size: The length of the value, or None if ``part`` is the complete value.
         part: The sampled elements. For a hash, a dict by field.
+        count: The approximate number of elements that the sample requests.
     """
 
     kind: str
     ttl_ms: int = -1
     size: Any = 0
     part: Any = None
+    count: int = ELEMENTS_MAX
 
     def matches(self, other: "ValueSample") -> bool:
         """Return whether the two samples are consistent with equal values."""
@@ -101,7 +105,7 @@ class _Sampler:
     """
 
     length_command: str
-    sample_command: Callable[[bytes], Command]
+    sample_command: Callable[[bytes, int], Command]
     normalize: Callable[[Any], Any] = _identity
     read_all_command: str = ""
     lookup_command: str = ""
@@ -109,7 +113,7 @@ class _Sampler:
     def matching_command(self, key: bytes, reference: ValueSample) -> Command:
         """Return the command that samples the same elements as `reference` on the other side."""
         if not self.read_all_command or not reference.part:
-            return self.sample_command(key)
+            return self.sample_command(key, reference.count)
         return (
             (self.read_all_command, key)
             if reference.size is None
@@ -119,55 +123,72 @@ class _Sampler:
 
 _JSON_KIND = "ReJSON-RL"
 _LARGE_JSON_KIND = "large JSON document"
+_COLLECTION_KINDS = frozenset({"list", "zset", "stream", "hash", "set"})
 _SAMPLERS = {
-    _JSON_KIND: _Sampler("", lambda key: ("JSON.GET", key), _parse_json),
-    _LARGE_JSON_KIND: _Sampler("", lambda key: ("JSON.OBJLEN", key, "$")),
+    _JSON_KIND: _Sampler("", lambda key, _count: ("JSON.GET", key), _parse_json),
+    _LARGE_JSON_KIND: _Sampler("", lambda key, _count: ("JSON.OBJLEN", key, "$")),
     "MBbloom--": _Sampler(
-        "BF.CARD", lambda key: ("BF.INFO", key), _info_fields("Capacity", "Number of filters")
+        "BF.CARD", lambda key, _count: ("BF.INFO", key), _info_fields("Capacity", "Number of filters")
     ),
     "MBbloomCF": _Sampler(
         "",
-        lambda key: ("CF.INFO", key),
+        lambda key, _count: ("CF.INFO", key),
         _info_fields("Number of buckets", "Bucket size", "Number of items inserted"),
     ),
-    "CMSk-TYPE": _Sampler("", lambda key: ("CMS.INFO", key), _info_fields("width", "depth", "count")),
-    "TopK-TYPE": _Sampler("", lambda key: ("TOPK.LIST", key, "WITHCOUNT"), _top_counts),
-    "TDIS-TYPE": _Sampler("", lambda key: ("TDIGEST.INFO", key), _info_fields("Compression", "Observations")),
-    "vectorset": _Sampler("VCARD", lambda key: ("VINFO", key), _info_fields("quant-type", "vector-dim")),
-    "string": _Sampler("STRLEN", lambda key: ("GETRANGE", key, 0, STRING_BYTES_MAX)),
-    "list": _Sampler("LLEN", lambda key: ("LRANGE", key, 0, ELEMENTS_MAX)),
-    "zset": _Sampler(
-        "ZCARD", lambda key: ("ZRANGE", key, 0, ELEMENTS_MAX, "WITHSCORES"), _normalize_score_pairs
+    "CMSk-TYPE": _Sampler("", lambda key, _count: ("CMS.INFO", key), _info_fields("width", "depth", "count")),
+    "TopK-TYPE": _Sampler("", lambda key, _count: ("TOPK.LIST", key, "WITHCOUNT"), _top_counts),
+    "TDIS-TYPE": _Sampler(
+        "", lambda key, _count: ("TDIGEST.INFO", key), _info_fields("Compression", "Observations")
     ),
-    "stream": _Sampler("XLEN", lambda key: ("XRANGE", key, "-", "+", "COUNT", ELEMENTS_MAX)),
+    "vectorset": _Sampler(
+        "VCARD", lambda key, _count: ("VINFO", key), _info_fields("quant-type", "vector-dim")
+    ),
+    "string": _Sampler("STRLEN", lambda key, _count: ("GETRANGE", key, 0, STRING_BYTES_MAX)),
+    "list": _Sampler("LLEN", lambda key, count: ("LRANGE", key, 0, count)),
+    "zset": _Sampler(
+        "ZCARD", lambda key, count: ("ZRANGE", key, 0, count, "WITHSCORES"), _normalize_score_pairs
+    ),
+    "stream": _Sampler("XLEN", lambda key, count: ("XRANGE", key, "-", "+", "COUNT", count)),
     "hash": _Sampler(
-        "HLEN", lambda key: ("HSCAN", key, 0, "COUNT", ELEMENTS_MAX), reply_to_dict, "HGETALL", "HMGET"
+        "HLEN", lambda key, count: ("HSCAN", key, 0, "COUNT", count), reply_to_dict, "HGETALL", "HMGET"
     ),
     "set": _Sampler(
         "SCARD",
-        lambda key: ("SSCAN", key, 0, "COUNT", ELEMENTS_MAX),
+        lambda key, count: ("SSCAN", key, 0, "COUNT", count),
         _members_to_dict,
         "SMEMBERS",
         "SMISMEMBER",
     ),
 }
 # For unsupported types, only the type is compared.
-_TYPE_ONLY_SAMPLER = _Sampler("", lambda key: ("TYPE", key))
+_TYPE_ONLY_SAMPLER = _Sampler("", lambda key, _count: ("TYPE", key))
 
 
 async def sample_values(cluster: AsyncCluster[bytes], keys: Sequence[bytes]) -> list[ValueSample]:
     """Sample the values of `keys`. Raises ClusterError."""
-    kinds = [decode(kind) for kind in await execute_pipeline(cluster, [("TYPE", key) for key in keys])]
-    if documents := [at for at, kind in enumerate(kinds) if kind == _JSON_KIND]:
-        commands = [("MEMORY", "USAGE", keys[at]) for at in documents]
-        for at, size in zip(
-            documents, await execute_pipeline(cluster, commands, raise_on_error=False), strict=True
-        ):
-            if isinstance(size, int) and size > JSON_BYTES_MAX:
-                kinds[at] = _LARGE_JSON_KIND
-    return await _read_samples(
-        cluster, [(key, ValueSample(kind)) for key, kind in zip(keys, kinds, strict=True)]
-    )
+    commands: list[Command] = [each for key in keys for each in (("TYPE", key), ("MEMORY", "USAGE", key))]
+    replies = await execute_pipeline(cluster, commands, raise_on_error=False)
+    references = []
+    for key, kind, usage in zip(keys, replies[::2], replies[1::2], strict=True):
+        if isinstance(kind, Exception):
+            raise kind
+        # Assume size 0 if MEMORY USAGE is denied or the key no longer exists.
+        references.append(
+            await _plan_sample(cluster, key, decode(kind), usage if isinstance(usage, int) else 0)
+        )
+    return await _read_samples(cluster, list(zip(keys, references, strict=True)))
+
+
+async def _plan_sample(cluster: AsyncCluster[bytes], key: bytes, kind: str, memory_bytes: int) -> ValueSample:
+    """Return an empty sample that selects a part of the value of a bounded size."""
+    if kind == _JSON_KIND and memory_bytes > JSON_BYTES_MAX:
+        return ValueSample(_LARGE_JSON_KIND)
+    if kind in _COLLECTION_KINDS and memory_bytes > COLLECTION_BYTES_MAX:
+        command = (_SAMPLERS[kind].length_command, key)
+        (length,) = await execute_pipeline(cluster, [command], raise_on_error=False)
+        count = COLLECTION_BYTES_MAX * length // memory_bytes if isinstance(length, int) else 1
+        return ValueSample(kind, count=min(max(count, 1), ELEMENTS_MAX))
+    return ValueSample(kind)
 
 
 async def sample_same_elements(
@@ -207,7 +228,7 @@ def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample
         size = None if int(cursor) == 0 else size
     elif sampler.read_all_command and reference.size is not None:
         return ValueSample(reference.kind, ttl_ms, size, dict(zip(reference.part, found, strict=True)))
-    return ValueSample(reference.kind, ttl_ms, size, sampler.normalize(found))
+    return ValueSample(reference.kind, ttl_ms, size, sampler.normalize(found), reference.count)
 
 
 async def execute_pipeline(

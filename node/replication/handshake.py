@@ -269,7 +269,7 @@ def _build_command_batches(replica_info: ReplicaInfo, version: str) -> list[list
         commands.append(("REPLCONF", "listening-port", str(replica_info.listening_port)))
     if replica_info.announced_host:
         commands.append(("REPLCONF", "ip-address", replica_info.announced_host))
-    capabilities = ("eof", "psync2", "xidmprecord", "pycluster-catalog-2")
+    capabilities = ("eof", "psync2", "xidmprecord", "pycluster-catalog-2", "restorefrom")
     commands.append(("REPLCONF", *(arg for name in capabilities for arg in ("capa", name))))
     if replica_info.is_snapshot_only:
         commands.append(("REPLCONF", "rdb-only", "1"))

@@ -81,6 +81,7 @@ NOT_GENERATED = {
     "PFSELFTEST": "test_hyperloglog.py",
     "RESTORE": "test_rdb.py",
     "RESTORE-ASKING": "test_rdb.py",
+    **dict.fromkeys(["RESTORECHUNK", "RESTOREFROM"], "tests/cluster/test_large_keys.py"),
     **dict.fromkeys(["SAVE", "BGSAVE"], "they write files; covered by the engine's snapshot tests"),
     "SENTINEL": "tests/cluster/test_sentinel.py",
     "SHUTDOWN": "stops the server",

@@ -1,12 +1,9 @@
 """Reads the keys of an RDB file in bounded memory."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
-from pycluster.node._engine import RdbSplitter
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError
-
-Record = tuple[int, bytes, int | None, bytes]
-"""(database, key, expiry in Unix milliseconds or None, DUMP payload)."""
+from pycluster.transfer.snapshot_keys import KeyReader, Record
 
 
 class DumpFile:
@@ -16,16 +13,25 @@ class DumpFile:
         name: The file's name, for error messages.
         chunks: The file's bytes.
         with_functions: Whether to collect `functions`.
+        needs_value: Whether the caller will read the value of a key. Other large values are discarded.
 
     Attributes:
         trailing_bytes: The number of bytes after the end of the snapshot, set by iteration.
         functions: The code of the function libraries by name, set by iteration.
     """
 
-    def __init__(self, name: str, chunks: Iterable[bytes], *, with_functions: bool = False) -> None:
+    def __init__(
+        self,
+        name: str,
+        chunks: Iterable[bytes],
+        *,
+        with_functions: bool = False,
+        needs_value: Callable[[bytes], object] = lambda _key: False,
+    ) -> None:
         self._name = name
         self._chunks = chunks
-        self._splitter = RdbSplitter()
+        self._reader = KeyReader(needs_value)
+        self._splitter = self._reader.splitter
         self._with_functions = with_functions
         self._code_bytes = 0
         self.trailing_bytes = 0
@@ -49,7 +55,7 @@ class DumpFile:
     def __iter__(self) -> Iterator[Record]:
         for chunk in self._chunks:
             try:
-                records = self._splitter.feed(chunk)
+                records = self._reader.feed(chunk)
                 if self._with_functions:
                     self._collect_functions()
             except ValueError as exc:

@@ -14,7 +14,6 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
-from pycluster.transfer.backup.dump_file import Record
 from pycluster.transfer.backup.dumped_keys import is_ambiguous_tag, is_follower_key, is_lock_key, is_tag_key
 from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.reader import Backup
@@ -22,12 +21,22 @@ from pycluster.transfer.backup.sources import ALL_SLOTS
 from pycluster.transfer.copying import TARGET_FULL_MESSAGE
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
 from pycluster.transfer.errors import TargetError, TargetFilledError
+from pycluster.transfer.large_values import (
+    ALWAYS_ACCEPTED_BYTES,
+    LargeValueWriter,
+    ValueTooLargeError,
+    is_buffer_key,
+    run_requests,
+)
 from pycluster.transfer.legacy_encodings import LegacyReencoder
 from pycluster.transfer.payloads import lower_rdb_version
+from pycluster.transfer.snapshot_keys import Record, head_of
 
 BATCH_KEYS_MAX = 1_000
 BATCH_BYTES_MAX = 4 * 1024 * 1024
 CONCURRENCY_MAX = 4
+DATABASE_CLIENTS_MAX = 16
+"""Each worker keeps the connections to this many databases open."""
 TIMEOUT_S = 60.0
 PROGRESS_INTERVAL_S = 0.25
 REJECTIONS_MAX = 10
@@ -44,6 +53,9 @@ local function field(name) return tonumber(info:match('\\n' .. name .. ':(%d+)')
 local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[2]
 needed = needed - (tonumber(redis.pcall('MEMORY', 'USAGE', KEYS[1], 'SAMPLES', 0)) or 0)
 return needed <= field('maxmemory') * {MEMORY_TOLERANCE} and redis.call('RESTORE', KEYS[1], unpack(ARGV))"""
+
+_SingleRestore = tuple[int, bytes, int | None, bytes]
+"""A `Record` that is sent as one RESTORE."""
 
 
 @attrs.define
@@ -216,38 +228,49 @@ class _PartWorker:
     """The first rejected keys, each with the error."""
     _clients: ExitStack = attrs.field(factory=ExitStack, init=False)
     _reencoder: LegacyReencoder | None = attrs.field(default=None, init=False)
+    _by_database: dict[int, Cluster[bytes]] = attrs.field(factory=dict, init=False)
+    """A snapshot taken under writes may switch between its databases many times."""
+    _database_clients: ExitStack = attrs.field(factory=ExitStack, init=False)
 
     def run(self, new_databases: range) -> None:
-        with self._clients as clients:
-            # A snapshot taken under writes may switch between its databases many times.
-            by_database: dict[int, Cluster[bytes]] = {}
+        large_values = LargeValueWriter(self._cancelled.is_set)
+        with self._clients, self._database_clients:
             for batch in self._batches():
                 if self._cancelled.is_set():
                     return
                 if self._options.dry_run and batch[0][0] in new_databases:
                     self.counts.restored += len([*self._select(None, batch)])
                     continue
-                if (database := batch[0][0]) not in by_database:
-                    by_database[database] = clients.enter_context(
-                        connect_endpoint("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
-                    )
-                selected = list(self._select(by_database[database], batch))
+                client = self._client(batch[0][0])
+                selected = list(self._select(client, batch))
                 if self._options.dry_run:
                     self.counts.restored += len(selected)
-                elif selected:
-                    self._send(by_database[database], selected)
+                elif remaining := list(self._send_large_values(client, large_values, selected)):
+                    self._send(client, remaining)
+
+    def _client(self, database: int) -> Cluster[bytes]:
+        if database not in self._by_database:
+            if len(self._by_database) >= DATABASE_CLIENTS_MAX:
+                self._database_clients.close()
+                self._by_database.clear()
+            self._by_database[database] = self._database_clients.enter_context(
+                connect_endpoint("target", self._endpoint, database=database, timeout_s=TIMEOUT_S)
+            )
+        return self._by_database[database]
 
     def _batches(self) -> Iterator[list[Record]]:
         """Yield the selected keys in batches. Each batch belongs to a single database."""
         batch: list[Record] = []
         size_bytes = 0
         for record in self._records():
-            is_full = len(batch) >= BATCH_KEYS_MAX or size_bytes >= BATCH_BYTES_MAX
-            if batch and (is_full or record[0] != batch[0][0]):
+            if batch and record[0] != batch[0][0]:
                 yield batch
                 batch, size_bytes = [], 0
             batch.append(record)
-            size_bytes += len(record[3])
+            size_bytes += len(record[1]) + len(record[3])
+            if len(batch) >= BATCH_KEYS_MAX or size_bytes >= BATCH_BYTES_MAX:
+                yield batch
+                batch, size_bytes = [], 0
         if batch:
             yield batch
 
@@ -257,7 +280,12 @@ class _PartWorker:
         if slots is not None and not slots and not self._options.dry_run:
             return
         open_slots = self._part.migrating_slots
-        for record in self._backup.records(self._part):
+
+        def needs_value(key: bytes) -> object:
+            is_in_slots = slots is None or key_slot(key) in slots
+            return not self._options.dry_run and is_in_slots and (matches is None or matches(key))
+
+        for record in self._backup.records(self._part, needs_value):
             database, key, expiry_ms, value = record
             self.counts.total_bytes += len(key) + len(value)
             if slots is not None:
@@ -270,7 +298,7 @@ class _PartWorker:
                     continue
             if matches is not None and not matches(key):
                 self.counts.unmatched += 1
-            elif expiry_ms is not None and expiry_ms <= now_ms:
+            elif expiry_ms is not None and (expiry_ms <= now_ms or is_buffer_key(key)):
                 self.counts.expired += 1
             else:
                 yield record
@@ -285,8 +313,8 @@ class _PartWorker:
                 pipeline.run(Request((b"EXISTS", key), key, Access.READ))
             replies = pipeline.execute()
         for record, reply in zip(batch, replies, strict=True):
-            _database, key, expiry_ms, value = record
-            size_bytes = len(key) + len(value)
+            _database, key, expiry_ms, payload = record
+            size_bytes, value = len(key) + len(payload), head_of(payload)
             # A user who may only write can still restore.
             is_failure = isinstance(reply, Exception) and (options.dry_run or _is_outcome_unknown(reply))
             if is_failure and (error := self._record_outcome(key, reply)):
@@ -310,7 +338,26 @@ class _PartWorker:
                 counts.persistent_bytes += size_bytes if expiry_ms is None else 0
                 yield record
 
-    def _send(self, client: Cluster[bytes], batch: Sequence[Record]) -> None:
+    @property
+    def _flags(self) -> tuple[bytes, ...]:
+        return (b"ABSTTL", b"REPLACE") if self._options.replace else (b"ABSTTL",)
+
+    def _send_large_values(
+        self, client: Cluster[bytes], writer: LargeValueWriter, batch: Sequence[Record]
+    ) -> Iterator[_SingleRestore]:
+        """Restore the values that need chunks, and yield the other keys."""
+        for database, key, expiry_ms, payload in batch:
+            reply = None
+            if len(payload) > ALWAYS_ACCEPTED_BYTES:
+                self.counts.unconfirmed += 1
+                reply = run_requests(client, writer.restore(key, expiry_ms or 0, payload, self._flags))
+                self.counts.unconfirmed -= not _is_outcome_unknown(reply)
+            if reply is None:
+                yield database, key, expiry_ms, payload[:]
+            elif error := self._record_outcome(key, reply):
+                raise error
+
+    def _send(self, client: Cluster[bytes], batch: Sequence[_SingleRestore]) -> None:
         replies = self._execute_batch(client, batch)
         if rejected := [index for index, reply in enumerate(replies) if _is_unknown_type_error(reply)]:
             # An older server may accept the same value in an older encoding.
@@ -328,10 +375,10 @@ class _PartWorker:
         if errors:
             raise errors[0]
 
-    def _execute_batch(self, client: Cluster[bytes], batch: Sequence[Record]) -> list[object]:
+    def _execute_batch(self, client: Cluster[bytes], batch: Sequence[_SingleRestore]) -> list[object]:
         """Send a batch and return the target's reply for each key."""
         pipeline = client.pipeline(raise_on_error=False)
-        flags = (b"ABSTTL", b"REPLACE") if self._options.replace else (b"ABSTTL",)
+        flags = self._flags
         calls = [
             (key, b"%d" % (at_ms or 0), lower_rdb_version(value), *flags) for _, key, at_ms, value in batch
         ]
@@ -358,7 +405,7 @@ class _PartWorker:
             self.counts.already_present += 1
         elif isinstance(reply, OutOfMemoryError):
             return TargetFilledError(TARGET_FULL_MESSAGE)
-        elif _is_unknown_type_error(reply):
+        elif _is_unknown_type_error(reply) or isinstance(reply, ValueTooLargeError):
             self.counts.rejected += 1
             if self.counts.rejected <= REJECTIONS_MAX:
                 self.rejections.append(f"{key!r:.100} ({reply})")
@@ -376,7 +423,7 @@ class _PartWorker:
 def _is_outcome_unknown(reply: object) -> bool:
     if isinstance(reply, NoAckError):
         return reply.maybe_executed
-    return isinstance(reply, Exception) and not isinstance(reply, ResponseError)
+    return isinstance(reply, Exception) and not isinstance(reply, ResponseError | TargetError)
 
 
 def _is_unknown_type_error(reply: object) -> bool:

@@ -7,7 +7,7 @@ of the two nodes would count it twice.
 from collections import defaultdict
 
 from pycluster.client.slots import key_slot
-from pycluster.node._engine import RdbSplitter
+from pycluster.transfer.snapshot_keys import KeyReader
 
 KeysBySlot = dict[int, set[tuple[int, bytes]]]
 """The database and name of each key, by slot."""
@@ -22,7 +22,7 @@ class OpenSlotKeys:
 
     def __init__(self, slots: int) -> None:
         self._slots = slots
-        self._splitter = RdbSplitter()
+        self._reader = KeyReader()
         self.keys: KeysBySlot | None = defaultdict(set) if slots else None
 
     def feed(self, chunk: memoryview) -> None:
@@ -30,7 +30,7 @@ class OpenSlotKeys:
         if self.keys is None:
             return
         try:
-            records = self._splitter.feed(bytes(chunk))
+            records = self._reader.feed(bytes(chunk))
         except ValueError:
             # The check of the snapshot's key count reports a corrupt snapshot or an unknown format.
             self.keys = None

@@ -2,7 +2,6 @@
 
 import base64
 import hashlib
-import os
 import stat
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
@@ -14,7 +13,7 @@ from typing import IO, BinaryIO
 import attrs
 
 from pycluster.transfer.backup.archive import ARCHIVE_ERRORS, archive_opener
-from pycluster.transfer.backup.dump_file import DumpFile, Record
+from pycluster.transfer.backup.dump_file import DumpFile
 from pycluster.transfer.backup.manifest import (
     MANIFEST_BYTES_MAX,
     MANIFEST_NAME,
@@ -26,10 +25,9 @@ from pycluster.transfer.backup.manifest import (
 from pycluster.transfer.backup.writer import CHECKSUM_FILE_NAME
 from pycluster.transfer.search.definitions import Definitions
 from pycluster.transfer.snapshot_framing import EOF_MARK_BYTES
+from pycluster.transfer.snapshot_keys import Record, spool_dir
 
 CHUNK_BYTES = 1024 * 1024
-SPOOL_DIR_DEFAULT = "/var/tmp"
-"""The default spool directory, since ``/tmp`` may be a tmpfs. ``TMPDIR`` overrides it."""
 _HEAD_BYTES = 16
 _RDB_DISPLAY_NAME = "the RDB file"
 _DATABASES_MAX = 65_536
@@ -106,9 +104,9 @@ class Backup:
                 for _record in DumpFile(name, self.chunks(name)):
                     pass
 
-    def records(self, part: Part) -> Iterator[Record]:
+    def records(self, part: Part, needs_value: Callable[[bytes], object]) -> Iterator[Record]:
         """Yield the keys of `part`, and add what was skipped to `warnings`; raises `BackupError`."""
-        dump = DumpFile(part.file, self.chunks(part.file))
+        dump = DumpFile(part.file, self.chunks(part.file), needs_value=needs_value)
         yield from dump
         self.warnings.extend(dump.warnings)
 
@@ -189,7 +187,7 @@ def open_backup(location: str, stream: BinaryIO) -> Iterator[Backup]:
     """
     path = Path(location)
     if location == "-":
-        folder = os.environ.get("TMPDIR") or SPOOL_DIR_DEFAULT
+        folder = spool_dir()
         with _translate_spool_errors(folder):
             file = tempfile.TemporaryFile(dir=folder, buffering=0)  # noqa: SIM115
         with file:

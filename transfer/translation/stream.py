@@ -7,10 +7,10 @@ from collections.abc import Sequence
 import attrs
 import hiredis
 
-from pycluster.node._engine import RdbSplitter
 from pycluster.node.replication.handshake import SyncStart
 from pycluster.transfer.errors import SourceError
 from pycluster.transfer.snapshot_framing import SnapshotFraming
+from pycluster.transfer.snapshot_keys import KeyReader, Payload
 
 
 @attrs.frozen
@@ -20,7 +20,7 @@ class KeyRecord:
     db: int
     key: bytes
     expiry_ms: int | None
-    payload: bytes
+    payload: Payload
 
 
 @attrs.frozen
@@ -39,7 +39,8 @@ class SourceStream:
         """The replication offset after the last complete command."""
         self.snapshot_done = not start.full
         self._framing = SnapshotFraming()
-        self._splitter = RdbSplitter()
+        self._keys = KeyReader(needs_value=lambda _key: True)
+        self._splitter = self._keys.splitter
         self._reader = hiredis.Reader()
 
     @property
@@ -56,6 +57,7 @@ class SourceStream:
 
         Raises:
             SourceError: the stream is malformed or in an unsupported format.
+            TransferError: a large value cannot be spooled.
         """
         items: list[KeyRecord | StreamCommand] = []
         if data and not self.snapshot_done:
@@ -69,7 +71,7 @@ class SourceStream:
         snapshot, rest = self._framing.feed(data)
         if snapshot and not self._splitter.done:
             try:
-                items += [KeyRecord(*record) for record in self._splitter.feed(snapshot)]
+                items += [KeyRecord(*record) for record in self._keys.feed(snapshot)]
             except ValueError as exc:
                 raise SourceError(f"cannot parse the source's snapshot: {exc}") from exc
             snapshot = self._splitter.take_trailing_bytes() if self._splitter.done else b""

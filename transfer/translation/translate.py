@@ -8,12 +8,14 @@ import attrs
 from pycluster.cluster.slots import key_slot
 from pycluster.transfer.changes import ChangeTracker
 from pycluster.transfer.errors import SourceError
+from pycluster.transfer.large_values import ALWAYS_ACCEPTED_BYTES
 from pycluster.transfer.translation.command_catalog import CommandLookup, unknown_keys_error
 from pycluster.transfer.translation.commands import CommandTable, split_by_key
 from pycluster.transfer.translation.stream import KeyRecord, StreamCommand
 
 TRANSACTION_COMMANDS_MAX = 1_000
 """Longer transactions are applied one command at a time."""
+RESTORE_FLAGS = (b"REPLACE", b"ABSTTL")
 
 # Ignored commands: link control and Pub/Sub, commands whose effects are replicated separately, and FUNCTION,
 # because functions are copied in one step at the end.
@@ -82,7 +84,8 @@ class ResolveKeys:
     original: Sequence[bytes]
 
 
-Action = SendCommand | Transaction | Flush | ResolveKeys
+Action = SendCommand | Transaction | Flush | ResolveKeys | KeyRecord
+"""A `KeyRecord` is a snapshot key that may be too large for one request."""
 
 
 @attrs.define
@@ -113,12 +116,7 @@ class Translator:
             SourceError: the item cannot be applied to a cluster.
         """
         if isinstance(item, KeyRecord):
-            return [
-                SendCommand(
-                    (b"RESTORE", item.key, item.expiry_ms or 0, item.payload, b"REPLACE", b"ABSTTL"),
-                    (item.key,),
-                )
-            ]
+            return [item if len(item.payload) > ALWAYS_ACCEPTED_BYTES else restore_command(item)]
         if isinstance(item, CrossDatabaseWrite):
             self.changes.mark_dirty((item.key,))
             return []
@@ -202,6 +200,12 @@ class Translator:
             return []
         self.changes.touch(keys)
         return [SendCommand(args, keys)]
+
+
+def restore_command(record: KeyRecord) -> SendCommand:
+    """Return the single RESTORE for a snapshot key."""
+    args = (b"RESTORE", record.key, record.expiry_ms or 0, record.payload[:], *RESTORE_FLAGS)
+    return SendCommand(args, (record.key,))
 
 
 def _deletes_documents(name: bytes, options: Sequence[bytes]) -> bool:

@@ -8,11 +8,15 @@ use super::Config;
 
 /// The hard limit on string length, regardless of the setting: data structures store lengths in 31 bits.
 const STRING_BYTES_MAX: u64 = (1 << 31) - 1;
-/// The limit for loading never drops below this, because strings may have been created under a higher
-/// setting.
-const STRING_BYTES_MIN: u64 = 512 << 20;
 
 impl Config {
+    /// Returns the maximum length of a new string. With `is_replayed`, another node or an earlier process has
+    /// accepted the string, so a lower `proto-max-bulk-len` must not refuse it.
+    #[inline]
+    pub fn string_bytes_max(&self, is_replayed: bool) -> u64 {
+        if is_replayed { STRING_BYTES_MAX } else { self.proto_max_bulk_len.min(STRING_BYTES_MAX) }
+    }
+
     /// Returns the limits for loaded values.
     pub fn load_limits(&self) -> LoadLimits {
         let packed = &self.packed;
@@ -31,7 +35,8 @@ impl Config {
             list: Fill::new(packed.list_max_listpack_size),
             zset_entries: entries(packed.zset_max_listpack_entries),
             zset_value_bytes: bytes(packed.zset_max_listpack_value),
-            string_bytes: self.proto_max_bulk_len.clamp(STRING_BYTES_MIN, STRING_BYTES_MAX),
+            // Strings may have been created under a higher `proto-max-bulk-len`.
+            string_bytes: STRING_BYTES_MAX,
         }
     }
 

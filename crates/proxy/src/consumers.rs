@@ -62,7 +62,10 @@ pub(crate) fn may_wake_consumer(spec: &CommandSpec) -> bool {
         }
         Group::Scripting => !spec.flags.contains(Flags::READONLY),
         Group::Generic | Group::Server => {
-            matches!(spec.name, "rename" | "renamenx" | "copy" | "move" | "restore" | "sort" | "swapdb")
+            matches!(
+                spec.name,
+                "rename" | "renamenx" | "copy" | "move" | "restore" | "restorefrom" | "sort" | "swapdb"
+            )
         }
         _ => false,
     }

@@ -16,6 +16,7 @@ from pycluster.node.replication.handshake import (
 from pycluster.runtime.member_login import INTERNAL_USER, MemberLogin
 
 ID = "0123456789abcdef0123456789abcdef01234567"
+CAPABILITIES = "capa eof capa psync2 capa xidmprecord capa pycluster-catalog-2 capa restorefrom".split()
 OTHER_ID = "f" * 40
 REPLICA_INFO = ReplicaInfo(listening_port=7000, password="secret")
 REPLIES = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"
@@ -48,7 +49,7 @@ def test_empty_replica_identifies_itself_and_requests_a_full_sync() -> None:
         ["AUTH", "ada", "secret"],
         ["REPLCONF", "listening-port", "7000"],
         ["REPLCONF", "ip-address", "10.0.0.1"],
-        ["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord", "capa", "pycluster-catalog-2"],
+        ["REPLCONF", *CAPABILITIES],
         ["REPLCONF", "version", "9.0.0"],
         ["PSYNC", "?", "-1"],
     ]
@@ -166,7 +167,7 @@ def test_cluster_members_authenticate_each_other_by_challenge_and_proof() -> Non
         ["PING"],
         ["AUTH", INTERNAL_USER, "CHALLENGE", CLIENT_NONCE],
         ["AUTH", INTERNAL_USER, "PROOF", CLIENT_PROOF],
-        ["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "xidmprecord", "capa", "pycluster-catalog-2"],
+        ["REPLCONF", *CAPABILITIES],
     ]
     with pytest.raises(AccessRefusedError, match="failed to authenticate with the cluster secret"):
         log_in(noauth + challenge + b"+%b\r\n" % CLIENT_PROOF.encode())

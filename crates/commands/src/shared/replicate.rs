@@ -123,7 +123,7 @@ mod tests {
     const REWRITTEN_COMMANDS: &str = "bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin cluster|flushslot delex \
         delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat hgetdel hgetex hincrby hincrbyfloat hpersist hpexpire \
         hpexpireat hsetex hsetnx incrbyfloat increx lmpop migrate msetex pexpire pexpireat psetex restore restore-asking set setex sort \
-        spop xackdel xadd xautoclaim xcfgset xclaim xdelex xidmprecord xnack xreadgroup xtrim zinterstore zmpop zunionstore";
+        restorechunk restorefrom spop xackdel xadd xautoclaim xcfgset xclaim xdelex xidmprecord xnack xreadgroup xtrim zinterstore zmpop zunionstore";
 
     #[test]
     fn every_write_command_is_classified_for_replication() {

@@ -48,6 +48,15 @@ impl RdbSplitter {
         Ok(records.collect())
     }
 
+    fn take_payload_part<'py>(
+        &mut self,
+        py: Python<'py>,
+        bytes_min: usize,
+    ) -> Option<(Bound<'py, PyBytes>, Bound<'py, PyBytes>)> {
+        let (key, part) = self.splitter.take_payload_part(bytes_min)?;
+        Some((PyBytes::new(py, key), PyBytes::new(py, &part)))
+    }
+
     #[getter]
     fn done(&self) -> bool {
         self.done

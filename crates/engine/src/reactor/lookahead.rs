@@ -89,8 +89,10 @@ impl Lookahead {
     ) -> RemainingInput {
         let mut at = at;
         self.len = 0;
+        // The source of a slot migration has already accepted its values, perhaps under a higher limit.
+        let is_import = client.session.flags.contains(SessionFlags::SLOT_IMPORT);
         let limits = RequestLimits {
-            bulk_bytes_max: D::string_bytes_max(core),
+            bulk_bytes_max: if is_import { u64::MAX } else { D::string_bytes_max(core) },
             unauthenticated: core.server.access.is_unauthenticated(&client.session),
             allocates_large_bulks: true,
             request_bytes_max: request_size_limit(core, client, bytes),

@@ -54,7 +54,7 @@ pub(super) struct MemcachedBinary;
 impl WireProtocol for Redis {
     #[inline]
     fn string_bytes_max(core: &Core) -> u64 {
-        core.server.config.proto_max_bulk_len
+        core.server.config.string_bytes_max(false)
     }
 
     #[inline]

@@ -137,7 +137,9 @@ impl Reactor {
         body(self, core, client)?;
         let buffered_bytes =
             client.input_bytes() + client.parser.received_bytes() + client.session.state_bytes();
-        if buffered_bytes as u64 > core.server.config.client_query_buffer_limit {
+        if buffered_bytes as u64 > core.server.config.client_query_buffer_limit
+            && !client.session.flags.contains(SessionFlags::SLOT_IMPORT)
+        {
             core.server.monitoring.stats.query_buffer_limit_disconnections += 1;
             return Err(ConnectionClosed);
         }

@@ -21,6 +21,7 @@ use crate::fuzz::commands::{Choices, Command};
 const SETUP_COMMANDS: &[&str] = &[
     "SET string 1",
     "SET {string}2 x PX 100000",
+    "RPUSH {string}chunks DUMPED",
     "PFADD hll x y",
     "RPUSH list x y 12",
     "SADD set x y 12",
@@ -133,6 +134,8 @@ const EXAMPLE_COMMANDS: &[&str] = &[
     "PFDEBUG TODENSE hll",
     "RESTORE-ASKING {string}3 0 DUMPED",
     "RESTORE {string}3 0 DUMPED",
+    "RESTORECHUNK {string}chunks 1 x",
+    "RESTOREFROM {string}3 0 {string}chunks",
     "SORT list BY nosort GET string",
     "TDIGEST.ADD tdigest 1",
     "TDIGEST.CREATE {tdigest}2",

@@ -362,7 +362,7 @@ impl Client {
                 bulk_bytes_max: if protocol.is_memcached() {
                     config.item_size_max
                 } else {
-                    config.proto_max_bulk_len
+                    config.string_bytes_max(false)
                 },
                 unauthenticated: self.access == Access::Denied,
                 ..RequestLimits::default()

@@ -45,6 +45,8 @@ pub struct ReplicaLink {
     pub supports_psync2: bool,
     /// The replica understands pycluster's own replication records.
     pub supports_records: bool,
+    /// `capa restorefrom`: the replica can apply RESTOREFROM.
+    pub supports_restore_from: bool,
     /// `capa pycluster-catalog-2`: the replica is a pycluster node.
     pub is_pycluster: bool,
     /// The replica has announced its version. Valkey 8 and later announce a version, but Redis does not.
@@ -56,6 +58,8 @@ pub struct ReplicaLink {
     /// The replica has asked to omit keys, or function libraries, from the snapshot.
     pub without_keys: bool,
     pub without_functions: bool,
+    /// The replica is waiting for the length of its snapshot, and accepts keepalives until then.
+    pub(crate) awaits_snapshot_length: bool,
     /// The offset of the next stream byte to send.
     pub position: u64,
     /// The stream bytes still unsent at the last check, and the part of them that counts towards the output
@@ -89,12 +93,14 @@ impl Default for ReplicaLink {
             supports_eof_marker: false,
             supports_psync2: false,
             supports_records: false,
+            supports_restore_from: false,
             is_pycluster: false,
             is_valkey: false,
             uses_psync: true,
             snapshot_only: false,
             without_keys: false,
             without_functions: false,
+            awaits_snapshot_length: false,
             position: 0,
             unsent_bytes: 0,
             excess_bytes: 0,

@@ -71,7 +71,7 @@ pub trait ExtensionValue: Any + Debug + Send {
 
     /// Passes the next commands that recreate the value at `key` to `emit`, for an AOF rewrite or a slot
     /// migration. The value does not change between calls. The default is a single RESTORE, which is not
-    /// incremental and cannot exceed `proto-max-bulk-len`.
+    /// incremental, so it suits only values of a bounded size.
     fn rewrite_step(&self, _key: &[u8], _cursor: u64, _emit: &mut dyn FnMut(&[&[u8]])) -> Rewrite {
         Rewrite::Restore
     }

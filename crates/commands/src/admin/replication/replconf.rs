@@ -31,6 +31,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
                 replica_link(call).supports_records = true
             }
             b"capa" if value == b"pycluster-catalog-2" => replica_link(call).is_pycluster = true,
+            b"capa" if value == b"restorefrom" => replica_link(call).supports_restore_from = true,
             b"pycluster-run" => {
                 let link = replica_link(call);
                 (link.run_id, link.supports_records) = (value.to_vec(), true);

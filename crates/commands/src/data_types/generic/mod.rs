@@ -9,6 +9,7 @@ mod migrate;
 mod object;
 mod rename;
 mod restore;
+mod restore_chunks;
 pub(crate) mod routed_scan;
 mod scan;
 mod sort;
@@ -34,6 +35,7 @@ pub(crate) const TABLES: &[&[Command]] = &[
     object::TABLE,
     rename::TABLE,
     restore::TABLE,
+    restore_chunks::TABLE,
     scan::TABLE,
     sort::TABLE,
 ];

@@ -23,7 +23,7 @@ enum ListRepresentation {
 }
 
 /// Write access to the list at a key.
-pub(super) struct ListEdit<'c, 'a> {
+pub(crate) struct ListEdit<'c, 'a> {
     keys: &'c mut Keys<'a>,
     key: HashedKey<'c>,
     fill: Fill,
@@ -39,7 +39,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
     /// # Errors
     /// WRONGTYPE if the key holds another type.
     #[inline]
-    pub(super) fn open(
+    pub(crate) fn open(
         keys: &'c mut Keys<'a>,
         config: &Config,
         key: &HashedKey<'c>,
@@ -56,7 +56,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Returns the number of elements; 0 means that the key does not exist.
     #[inline]
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
@@ -77,7 +77,7 @@ impl<'c, 'a> ListEdit<'c, 'a> {
 
     /// Pushes `values` one by one onto `end`, creating the key if needed.
     #[inline]
-    pub(super) fn push(&mut self, end: End, values: &[&[u8]]) {
+    pub(crate) fn push(&mut self, end: End, values: &[&[u8]]) {
         let bytes = values.iter().map(|value| value.len()).sum();
         if self.form != ListRepresentation::Object && !self.push_packed(end, values, bytes) {
             self.convert_to_object();

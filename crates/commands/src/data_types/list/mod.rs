@@ -2,7 +2,7 @@
 //! `blocking.rs`.
 
 mod blocking;
-mod edit;
+pub(crate) mod edit;
 pub(crate) mod lmove;
 mod pop;
 mod push;

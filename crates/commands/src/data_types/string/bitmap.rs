@@ -20,7 +20,8 @@ pub(super) fn parse_bit_offset(call: &Call<'_>, index: usize) -> Result<u64, Com
 /// Checks that `offset` is non-negative and lies within a string of at most `proto-max-bulk-len` bytes.
 pub(super) fn checked_offset(call: &Call<'_>, offset: Option<i64>) -> Result<u64, CommandError> {
     let offset = offset.and_then(|offset| u64::try_from(offset).ok()).ok_or(INVALID_OFFSET_ERROR)?;
-    if offset / 8 < call.server.config.proto_max_bulk_len { Ok(offset) } else { Err(INVALID_OFFSET_ERROR) }
+    let bytes_max = call.server.config.string_bytes_max(call.keys.is_replaying());
+    if offset / 8 < bytes_max { Ok(offset) } else { Err(INVALID_OFFSET_ERROR) }
 }
 
 /// SETBIT key offset value

@@ -58,7 +58,7 @@ fn setrange(call: &mut Call<'_>) -> CommandResult {
 /// Checks that a string of `length + more` bytes does not exceed `proto-max-bulk-len`.
 fn check_length(call: &Call<'_>, length: u64, added: usize) -> CommandResult {
     let total = length.checked_add(added as u64);
-    if total.is_some_and(|total| total <= call.server.config.proto_max_bulk_len) {
+    if total.is_some_and(|total| total <= call.server.config.string_bytes_max(call.keys.is_replaying())) {
         return Ok(());
     }
     Err(CommandError::STRING_TOO_LONG)

@@ -8,7 +8,7 @@ use pycluster_store::keyspace::{ExtensionRef, HashedKey, Keys, NewExpiry};
 use crate::call::{Call, CommandResult};
 
 /// The maximum size of a new sketch. MIGRATE sends a sketch as one RESTORE, which must fit into the default
-/// `proto-max-bulk-len`. Slot migration does the same with a top-k.
+/// `proto-max-bulk-len`.
 const NEW_SKETCH_BYTES_MAX: usize = 256 << 20;
 const TOO_LARGE: CommandError =
     CommandError::from_static("ERR the sketch would exceed 256 MiB; reduce its width or depth");

@@ -145,7 +145,10 @@ impl Node {
         let run_id = self.core.server.identity.run_id.clone();
         primary.core.server.replication.in_sync.in_sync_set = Some(vec![run_id.clone().into_bytes()]);
         let (primary_side, replica_side) = (primary.connect(), self.connect());
-        primary.run(primary_side, &["REPLCONF", "capa", "pycluster-catalog-2", "pycluster-run", &run_id]);
+        primary.run(
+            primary_side,
+            &["REPLCONF", "capa", "restorefrom", "capa", "pycluster-catalog-2", "pycluster-run", &run_id],
+        );
         primary.receive(primary_side);
         let history = if is_empty { &primary.core } else { &self.core }.server.replication.history.id.clone();
         primary.run(primary_side, &["PSYNC", &history, &(self.offset() + 1).to_string()]);

@@ -20,6 +20,8 @@ use crate::replication::{Tap, write_array_header, write_bulk};
 const BATCH_ENTRIES: usize = 16;
 /// Strings of at least this length are shared with the keyspace instead of being copied.
 const SHARED_BYTES_MIN: usize = 16 << 10;
+/// Strings of at least this length are sent one per step, so that backpressure applies between them.
+const LONG_STRING_BYTES_MIN: usize = 256 << 10;
 
 /// The state of the iteration.
 #[derive(Debug)]
@@ -156,7 +158,7 @@ impl ExportWalk {
             if was_sent_early {
                 continue;
             }
-            if entry.is_large() {
+            if entry.is_large() || is_long_string(entry) {
                 current.large.push_back((db, entry.key().into()));
                 continue;
             }
@@ -176,14 +178,18 @@ impl ExportWalk {
         // The key may have expired or been evicted. In that case its deletion has been forwarded.
         if let Some(entry) = keyspace.database(db).find(&key) {
             tap.select(db);
-            if !std::mem::replace(&mut current.is_first_started, true) {
-                self.writer.reset();
-                if current.is_modified {
-                    tap.write(&[b"UNLINK", first]);
+            if entry.value_type() == ValueType::String {
+                write_key(&mut self.writer, tap, entry, current.is_modified);
+            } else {
+                if !std::mem::replace(&mut current.is_first_started, true) {
+                    self.writer.reset();
+                    if current.is_modified {
+                        tap.write(&[b"UNLINK", first]);
+                    }
                 }
-            }
-            if !self.writer.step(&mut tap.current, entry, bytes_max) {
-                return false;
+                if !self.writer.step(&mut tap.current, entry, bytes_max) {
+                    return false;
+                }
             }
             self.access_stats.record(entry, &keyspace.access_clock);
             self.access_stats.write(tap);
@@ -245,6 +251,15 @@ impl ExportWalk {
         current.sent_early.get_or_insert(db, key, || ());
         true
     }
+}
+
+fn is_long_string(entry: EntryRef<'_>) -> bool {
+    entry.value_type() == ValueType::String
+        && match entry.value() {
+            Value::Large(string) => string.len() >= LONG_STRING_BYTES_MIN,
+            Value::Compressed(frame) => frame.value_len() >= LONG_STRING_BYTES_MIN,
+            Value::Int(_) | Value::Bytes { .. } => false,
+        }
 }
 
 /// Serializes a complete key. If the target may already have it, a collection is deleted first, because the

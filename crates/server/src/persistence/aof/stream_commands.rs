@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pycluster_store::collections::stream::{Entry, Group, Producers, Retention, Stream, StreamId};
 
-use super::value_commands::{MEMBERS_PER_STEP, append_command};
+use super::value_commands::{BATCH_BYTES, MEMBERS_PER_STEP, append_command};
 use crate::replication::{write_array_header, write_bulk};
 
 /// Writes the commands for a stream incrementally.
@@ -99,7 +99,7 @@ impl StreamWriter {
         stream: &Stream,
         from: StreamId,
     ) -> Option<StreamId> {
-        visit_entries(stream, from, |id, entry| {
+        visit_entries(out, stream, from, |out, id, entry| {
             let id = id.to_string();
             let Some(entry) = entry else {
                 self.has_deleted = true;
@@ -181,9 +181,10 @@ fn write_nacked_entries(out: &mut Vec<u8>, names: &[&[u8]], group: &Group) {
 /// Visits a batch of entries in ID order, starting at `from`. Deleted entries that are still pending are
 /// visited as `None`. Returns the ID to resume from, if any.
 fn visit_entries(
+    out: &mut Vec<u8>,
     stream: &Stream,
     from: StreamId,
-    mut visit: impl FnMut(StreamId, Option<Entry<'_>>),
+    mut visit: impl FnMut(&mut Vec<u8>, StreamId, Option<Entry<'_>>),
 ) -> Option<StreamId> {
     let pending = stream.groups.iter().flat_map(|(_, group)| {
         // Take one extra ID, which becomes the resume cursor.
@@ -191,10 +192,14 @@ fn visit_entries(
     });
     let mut pending: BTreeSet<StreamId> = pending.collect();
     let mut entries = stream.log.range(from, StreamId::MAX).peekable();
+    let end = out.len() + BATCH_BYTES;
     for _ in 0..MEMBERS_PER_STEP {
         let id = entries.peek().map(|entry| entry.id).into_iter().chain(pending.first().copied()).min()?;
         pending.remove(&id);
-        visit(id, entries.next_if(|entry| entry.id == id));
+        visit(out, id, entries.next_if(|entry| entry.id == id));
+        if out.len() >= end {
+            break;
+        }
     }
     entries.peek().map(|entry| entry.id).into_iter().chain(pending.first().copied()).min()
 }
@@ -212,7 +217,7 @@ fn write_deletions(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamI
         append_command(out, &[b"XTRIM", key, b"MINID", first.to_string().as_bytes()]);
         return Some(first);
     }
-    visit_entries(stream, from, |id, entry| {
+    visit_entries(out, stream, from, |out, id, entry| {
         if entry.is_none() {
             append_command(out, &[b"XDEL", key, id.to_string().as_bytes()]);
         }

@@ -17,6 +17,8 @@ use crate::replication::{write_array_header, write_bulk, write_command};
 const MEMBERS_PER_COMMAND_MAX: usize = 64;
 /// The number of members to write between checks of the output size.
 pub(super) const MEMBERS_PER_STEP: usize = 512;
+/// A command and a step also end with the member that takes them to this size.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
 
 /// Writes the commands that recreate a key. They assume that the key does not exist yet.
 #[derive(Debug, Default)]
@@ -163,7 +165,7 @@ impl MemberBatch {
     fn add<const ARGS: usize>(&mut self, out: &mut Vec<u8>, head: [&[u8]; 2], args: [&[u8]; ARGS]) {
         args.iter().for_each(|arg| write_bulk(&mut self.args, arg));
         self.members += 1;
-        if self.members == MEMBERS_PER_COMMAND_MAX {
+        if self.members == MEMBERS_PER_COMMAND_MAX || self.args.len() >= BATCH_BYTES {
             self.flush::<ARGS>(out, head);
         }
     }
@@ -174,6 +176,7 @@ impl MemberBatch {
             head.iter().for_each(|arg| write_bulk(out, arg));
             out.extend_from_slice(&self.args);
             self.args.clear();
+            self.args.shrink_to(2 * BATCH_BYTES);
             self.members = 0;
         }
     }
@@ -191,8 +194,10 @@ impl MemberBatch {
             ValueType::List => self.write_list(out, key, collection, from as usize) as u64,
             ValueType::Set => {
                 let (head, mut digits) = ([b"SADD", key], itoa::Buffer::new());
-                let next = SetView::new(collection).scan(from, MEMBERS_PER_STEP, |member| {
-                    self.add(out, head, [member.text(&mut digits)]);
+                let next = scan_step(out, from, |out, cursor, count| {
+                    SetView::new(collection).scan(cursor, count, |member| {
+                        self.add(out, head, [member.text(&mut digits)]);
+                    })
                 });
                 self.flush::<1>(out, head);
                 next
@@ -211,26 +216,33 @@ impl MemberBatch {
             Collection::Object(_) => return 0,
         };
         let part = if length == 0 { usize::MAX } else { MEMBERS_PER_STEP };
+        let (mut next, end) = (from, out.len() + BATCH_BYTES);
         for element in elements.take(part) {
             element.with_bytes(|bytes| self.add(out, head, [bytes]));
+            next += 1;
+            if length > 0 && out.len() >= end {
+                break;
+            }
         }
         self.flush::<1>(out, head);
-        if from + MEMBERS_PER_STEP < length { from + MEMBERS_PER_STEP } else { 0 }
+        if next < length { next } else { 0 }
     }
 
     fn write_sorted_set(&mut self, out: &mut Vec<u8>, key: &[u8], set: Collection<'_>, from: u64) -> u64 {
         let (head, mut score): ([&[u8]; 2], _) = ([b"ZADD", key], Vec::new());
-        let mut add = |member: ScoredMember<'_>| {
+        let mut add = |out: &mut Vec<u8>, member: ScoredMember<'_>| {
             score.clear();
             push_double(&mut score, member.score);
             self.add(out, head, [&score, member.member]);
         };
         let next = match set {
             Collection::Packed { bytes, .. } => {
-                packed::members(bytes).for_each(|member| add(member.scored));
+                packed::members(bytes).for_each(|member| add(out, member.scored));
                 0
             }
-            Collection::Object(Object::SortedSet(set)) => set.scan(from, MEMBERS_PER_STEP, add),
+            Collection::Object(Object::SortedSet(set)) => {
+                scan_step(out, from, |out, cursor, count| set.scan(cursor, count, |member| add(out, member)))
+            }
             Collection::Object(_) => 0,
         };
         self.flush::<2>(out, head);
@@ -241,9 +253,12 @@ impl MemberBatch {
         let head: [&[u8]; 2] = [b"HSET", key];
         let mut deadlines = Vec::new();
         // With the time set to `i64::MIN`, no field counts as expired.
-        let next = HashView::new(hash, i64::MIN).scan(from, MEMBERS_PER_STEP, |field| {
-            self.add(out, head, [field.name, field.value]);
-            deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));
+        let view = HashView::new(hash, i64::MIN);
+        let next = scan_step(out, from, |out, cursor, count| {
+            view.scan(cursor, count, |field| {
+                self.add(out, head, [field.name, field.value]);
+                deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));
+            })
         });
         self.flush::<2>(out, head);
         for (name, expiry_ms) in deadlines {
@@ -251,5 +266,19 @@ impl MemberBatch {
             append_command(out, &[b"HPEXPIREAT", key, time.as_bytes(), b"FIELDS", b"1", name]);
         }
         next
+    }
+}
+
+/// Calls `scan` with a cursor and a count until a step has enough members or bytes. Returns the next cursor, or
+/// 0 at the end. The count starts at 1 and doubles, because the size of the members is unknown.
+fn scan_step(out: &mut Vec<u8>, from: u64, mut scan: impl FnMut(&mut Vec<u8>, u64, usize) -> u64) -> u64 {
+    let end = out.len() + BATCH_BYTES;
+    let (mut cursor, mut count) = (from, 1);
+    loop {
+        cursor = scan(out, cursor, count);
+        count *= 2;
+        if cursor == 0 || count >= MEMBERS_PER_STEP || out.len() >= end {
+            return cursor;
+        }
     }
 }

@@ -4,16 +4,19 @@
 //! work in time slices granted by a [`Pacer`] and passes the output to a [`Sink`]. At most one snapshot is in
 //! progress at a time.
 
+mod buffered;
 mod checksum;
 mod file;
 mod pacer;
 mod replicas;
 mod save;
+mod spill;
 
+pub(crate) use buffered::BufferedSnapshot;
 pub use file::remove_stale_files;
 pub(crate) use file::{FileSettings, FileSink};
 pub(crate) use pacer::Pacer;
-pub(crate) use replicas::{BufferedSnapshot, Framing, ReplicaSink};
+pub(crate) use replicas::{Framing, ReplicaSink};
 pub use save::SaveError;
 pub(crate) use save::SaveState;
 
@@ -60,6 +63,11 @@ impl RunningSnapshot {
         Self { purpose, sink, started_us: monotonic_us(), complete: false }
     }
 
+    /// Returns true if this is a full sync that has been queued completely.
+    pub(crate) fn is_finished_sync(&self) -> bool {
+        matches!(&self.sink, Sink::Replicas(replicas) if replicas.has_ended())
+    }
+
     /// Returns the elapsed seconds if this snapshot is for a full sync.
     pub(crate) fn sync_elapsed_s(&self, now: Now) -> Option<i64> {
         let elapsed_us = now.monotonic_us.saturating_sub(self.started_us);
@@ -73,6 +81,7 @@ pub struct Snapshots {
     pub running: Option<RunningSnapshot>,
     pub disk: Disk,
     pub(crate) pacer: Pacer,
+    pub(crate) waker: Option<Arc<Waker>>,
     /// Clients whose commands are blocked until a large value has been serialized.
     waiting: Vec<ClientKey>,
 }
@@ -82,7 +91,8 @@ impl Snapshots {
     pub fn new(waker: Option<Arc<Waker>>) -> Self {
         Self {
             running: None,
-            disk: Disk::new("pycluster-image", waker),
+            disk: Disk::new("pycluster-image", waker.clone()),
+            waker,
             pacer: Pacer::default(),
             waiting: Vec::new(),
         }

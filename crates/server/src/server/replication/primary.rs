@@ -167,11 +167,9 @@ impl Server {
                 ReplicaState::Loading | ReplicaState::Online if !link.uses_psync => 0,
                 ReplicaState::Loading | ReplicaState::Online => now_us.saturating_sub(link.last_seen_us),
             };
-            // A length-prefixed snapshot is not sent until it is complete, so send keepalives until then.
-            let is_buffering = link.state == ReplicaState::Receiving && !link.supports_eof_marker;
             if silent_us > timeout_us {
                 self.clients.kill(key);
-            } else if is_buffering || link.state == ReplicaState::Waiting {
+            } else if link.awaits_snapshot_length || link.state == ReplicaState::Waiting {
                 client.reply.raw(b"\n");
                 self.clients.schedule_processing(key);
             }

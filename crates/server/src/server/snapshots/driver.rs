@@ -48,7 +48,7 @@ impl Core {
         match more {
             // A full sync is finished at this point. A file stays pending until the disk thread reports
             // completion.
-            Ok(false) if running.complete && running.purpose == Purpose::Sync => false,
+            Ok(false) if running.is_finished_sync() => false,
             Ok(more) => {
                 self.server.persistence.snapshots.running = Some(running);
                 more
@@ -79,7 +79,7 @@ impl Core {
                     continue;
                 }
                 if running.complete {
-                    replicas.end(&mut self.server.clients, self.server.now.monotonic_us);
+                    replicas.end(&mut self.server.clients, self.server.now.monotonic_us)?;
                     return Ok(false);
                 }
             }

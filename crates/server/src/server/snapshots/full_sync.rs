@@ -40,7 +40,7 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
         let framing = if reads_to_mark {
             Framing::EofMarker(new_replication_id(&mut server.rng))
         } else {
-            Framing::Length(BufferedSnapshot::default())
+            Framing::Length(BufferedSnapshot::in_memory())
         };
         send_keyless_snapshot(keyspace, server, key, framing, !without_functions);
     }
@@ -48,7 +48,9 @@ fn begin_if_due(keyspace: &mut Keyspace, server: &mut Server) {
     let length_prefixed = waiting_replicas(server).filter(|(_, link)| !link.supports_eof_marker);
     let keys: Vec<ClientKey> = length_prefixed.map(|(client, _)| client.key).collect();
     if !keys.is_empty() {
-        begin_full_sync(keyspace, server, keys, Framing::Length(BufferedSnapshot::default()));
+        let waker = server.persistence.snapshots.waker.clone();
+        let buffer = BufferedSnapshot::new(server.config.directory().to_path_buf(), waker);
+        begin_full_sync(keyspace, server, keys, Framing::Length(buffer));
         return;
     }
     let waiting = waiting_replicas(server).map(|(client, link)| (client.key, link.waiting_since_us));
@@ -90,9 +92,9 @@ fn send_keyless_snapshot(
         super::start::write_libraries(server, &mut encoder);
     }
     write_eof(&mut encoder);
-    match sink.write(&mut server.clients, encoder.take_pieces()) {
-        Ok(()) => sink.end(&mut server.clients, server.now.monotonic_us),
-        Err(_) => sink.abandon(&mut server.clients),
+    let written = sink.write(&mut server.clients, encoder.take_pieces());
+    if written.and_then(|()| sink.end(&mut server.clients, server.now.monotonic_us)).is_err() {
+        sink.abandon(&mut server.clients);
     }
 }
 
@@ -136,6 +138,7 @@ fn announce_full_resync(keyspace: &mut Keyspace, server: &mut Server, sink: &Rep
         let Some(link) = &mut client.session.replica else { continue };
         link.state = ReplicaState::Receiving;
         link.position = offset;
+        link.awaits_snapshot_length = matches!(sink.framing, Framing::Length(_));
         if link.uses_psync {
             client.reply.raw(reply.as_bytes());
         }

@@ -5,6 +5,7 @@ use super::cursor::{Cursor, Step};
 use super::error::RdbErrorKind;
 use super::loader::supports_version;
 use super::module::{METADATA_CLASS_BYTES, skip_module_item};
+use super::payload_input::{NextChunk, PayloadInput};
 use super::records::LoadOptions;
 use super::string::StringBuffer;
 use super::value::{ValueReader, string_value};
@@ -38,28 +39,87 @@ pub fn read_payload<R>(
     store: impl FnOnce(&mut Keyspace, BuiltValue<'_>, Item) -> R,
 ) -> Result<R, PayloadError> {
     let (value, valkey) = check_footer(payload, options.allow_newer_versions).ok_or(PayloadError::Footer)?;
-    let mut cursor = Cursor::new(value, options.limits.string_bytes);
+    read_value(PayloadInput::complete(value, options.limits.string_bytes), valkey, options, keyspace, store)
+}
+
+/// Like [`read_payload`], for a payload that `next_chunk` provides and that `scan` has seen before.
+///
+/// # Errors
+/// See [`PayloadError`]. Some chunks may not have been fetched.
+pub fn read_chunked_payload<'a, R>(
+    scan: PayloadScan,
+    next_chunk: &'a mut NextChunk<'a>,
+    options: &LoadOptions,
+    keyspace: &mut Keyspace,
+    store: impl FnOnce(&mut Keyspace, BuiltValue<'_>, Item) -> R,
+) -> Result<R, PayloadError> {
+    let valkey =
+        verify_footer(scan.crc, &scan.tail, options.allow_newer_versions).ok_or(PayloadError::Footer)?;
+    let input = PayloadInput::chunked(scan.value_bytes, next_chunk, options.limits.string_bytes);
+    read_value(input, valkey, options, keyspace, store)
+}
+
+/// The length, checksum and footer of a payload in chunks. They must be known before its value is parsed.
+#[derive(Default)]
+pub struct PayloadScan {
+    /// The checksum of the `value_bytes` before `tail`.
+    crc: Crc64,
+    value_bytes: usize,
+    /// The last bytes so far, which may be the footer.
+    tail: Vec<u8>,
+}
+
+impl PayloadScan {
+    /// Adds the next chunk.
+    pub fn push(&mut self, chunk: &[u8]) {
+        self.tail.extend_from_slice(chunk);
+        let count = self.tail.len().saturating_sub(opcode::PAYLOAD_FOOTER_BYTES);
+        self.crc.update(&self.tail[..count]);
+        self.tail.drain(..count);
+        self.value_bytes += count;
+    }
+
+    /// Returns the size of all chunks so far.
+    pub fn total_bytes(&self) -> usize {
+        self.value_bytes + self.tail.len()
+    }
+}
+
+fn read_value<R>(
+    mut input: PayloadInput<'_>,
+    valkey: bool,
+    options: &LoadOptions,
+    keyspace: &mut Keyspace,
+    store: impl FnOnce(&mut Keyspace, BuiltValue<'_>, Item) -> R,
+) -> Result<R, PayloadError> {
     let mut buffer = StringBuffer::default();
-    let type_code = read_type(&mut cursor, &mut buffer, valkey).map_err(|_| PayloadError::Format)?;
+    let type_code = input.parse(keyspace, |cursor, _| read_type(cursor, &mut buffer, valkey));
+    let type_code = type_code.map_err(|_| PayloadError::Format)?;
     if type_code == opcode::TYPE_STRING {
+        let mut cursor = input.rest(keyspace).map_err(|_| PayloadError::Format)?;
         let text = cursor.read_string(&mut buffer).map_err(|_| PayloadError::Format)?;
         let item = read_memcached_metadata(&mut cursor).ok_or(PayloadError::Format)?;
         return Ok(store(keyspace, BuiltValue::Value(string_value(text)), item));
     }
-    let (mut reader, mut extras) = (ValueReader::default(), Vec::new());
-    let built: Step<()> =
-        BuildContext::with_keyspace(keyspace, &options.limits, options.expired_before_ms, |context| {
-            if type_code != opcode::TYPE_MODULE || !reader.start_module(cursor.read_length()?) {
-                reader.start(type_code, valkey)?;
-            }
-            while !reader.step(&mut cursor, context)? {}
-            extras = read_stream_extras(&mut cursor, &mut buffer)?;
-            Ok(())
-        });
-    if built.is_err() {
+    let mut reader = ValueReader::default();
+    let mut read_elements = || {
+        if type_code != opcode::TYPE_MODULE
+            || !reader.start_module(input.parse(keyspace, |cursor, _| cursor.read_length())?)
+        {
+            reader.start(type_code, valkey)?;
+        }
+        let mut step = |cursor: &mut Cursor<'_>, keyspace: &mut Keyspace| {
+            BuildContext::with_keyspace(keyspace, &options.limits, options.expired_before_ms, |context| {
+                reader.step(cursor, context)
+            })
+        };
+        while !input.parse(keyspace, &mut step)? {}
+        read_stream_extras(&mut input.rest(keyspace)?, &mut buffer)
+    };
+    let Ok(extras) = read_elements() else {
         reader.abandon(keyspace.database_mut(0).allocator_and_hasher().0);
         return Err(PayloadError::Format);
-    }
+    };
     let finished =
         BuildContext::with_keyspace(keyspace, &options.limits, options.expired_before_ms, |context| {
             reader.finish(context)
@@ -145,14 +205,20 @@ pub(crate) fn read_libraries(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
 
 /// Validates the footer. Returns the bytes before it, and whether the version uses Valkey's numbering.
 pub(crate) fn check_footer(payload: &[u8], allow_newer_versions: bool) -> Option<(&[u8], bool)> {
-    let (body, checksum) = payload.split_last_chunk::<{ opcode::CHECKSUM_BYTES }>()?;
-    let (value, version) = body.split_last_chunk::<2>()?;
+    let (value, footer) = payload.split_last_chunk::<{ opcode::PAYLOAD_FOOTER_BYTES }>()?;
+    let mut crc = Crc64::new();
+    crc.update(value);
+    Some((value, verify_footer(crc, footer, allow_newer_versions)?))
+}
+
+/// Validates a footer against the `crc` of the bytes before it. Returns whether the version uses Valkey's
+/// numbering.
+fn verify_footer(mut crc: Crc64, footer: &[u8], allow_newer_versions: bool) -> Option<bool> {
+    let (version, checksum) = footer.split_first_chunk::<2>()?;
+    crc.update(version);
     let version = u32::from(u16::from_le_bytes(*version));
     let valkey = version >= u32::from(opcode::VALKEY_VERSION);
-    if !supports_version(version, valkey, allow_newer_versions) {
-        return None;
-    }
-    let checksum = u64::from_le_bytes(*checksum);
-    let is_valid = checksum == 0 && may_lack_checksum(version, valkey) || Crc64::of(body) == checksum;
-    is_valid.then_some((value, valkey))
+    let checksum = u64::from_le_bytes(checksum.try_into().ok()?);
+    let is_intact = checksum == 0 && may_lack_checksum(version, valkey) || crc.value() == checksum;
+    (is_intact && supports_version(version, valkey, allow_newer_versions)).then_some(valkey)
 }

@@ -17,8 +17,6 @@ pub enum SplitError {
     Unsupported(String),
     /// Malformed data, with a description of the problem.
     Malformed(&'static str),
-    /// A value that is too large for a single `RESTORE` command.
-    ValueTooLong { key: Vec<u8> },
     /// The stored checksum does not match the data.
     Checksum,
 }
@@ -33,9 +31,6 @@ impl fmt::Display for SplitError {
             Self::Type(type_code) => write!(f, "unknown value type {type_code}"),
             Self::Unsupported(description) => write!(f, "{description} and can't be imported"),
             Self::Malformed(description) => write!(f, "malformed: {description}"),
-            Self::ValueTooLong { key } => {
-                write!(f, "the value of key {:?} is too long for one command", String::from_utf8_lossy(key))
-            }
             Self::Checksum => f.write_str("wrong checksum"),
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! This is used to import another server's snapshot into a cluster key by key. A value has the same bytes in
 //! a snapshot and in a payload, so nothing is decoded. A single pass over chunks of any size finds where each
-//! value ends, and holds one value in memory at a time. `RESTORE` validates the values.
+//! value ends. It holds one value in memory at a time, unless the caller takes the value in parts. `RESTORE`
+//! validates the values.
 
 mod error;
 mod layout;
@@ -20,8 +21,8 @@ use layout::{Layout, layout_of};
 use skipper::{ValueSkipper, decode_length, decode_string_header};
 use template::Templates;
 
-/// Maximum payload size, which is the longest argument that `RESTORE` accepts.
-const PAYLOAD_BYTES_MAX: usize = 512 << 20;
+/// Maximum size of an item that must be buffered completely, such as a key's name. No longer string can be stored.
+const ITEM_BYTES_MAX: usize = i32::MAX as usize;
 /// The first RDB version that has a checksum.
 const CHECKSUM_VERSION_MIN: u16 = 5;
 
@@ -32,7 +33,7 @@ pub struct Record {
     pub read_key: Vec<u8>,
     /// Unix time in milliseconds.
     pub expiry_ms: Option<i64>,
-    /// The payload for `RESTORE`.
+    /// The payload for `RESTORE`, without the parts that [`Splitter::take_payload_part`] has returned.
     pub payload: Vec<u8>,
 }
 
@@ -73,6 +74,8 @@ pub struct Splitter {
     expiry_ms: Option<i64>,
     key: Vec<u8>,
     payload: Vec<u8>,
+    /// The checksum of the parts of the current payload that the caller has taken, if there are any.
+    taken_parts: Option<Crc>,
     /// The auxiliary field with the next key's memcached metadata. It precedes the key in a snapshot, but
     /// follows the value in a payload.
     memcached_metadata: Vec<u8>,
@@ -113,6 +116,7 @@ impl Default for Splitter {
             expiry_ms: None,
             key: Vec::new(),
             payload: Vec::new(),
+            taken_parts: None,
             memcached_metadata: Vec::new(),
             templates: Templates::default(),
             functions: 0,
@@ -149,6 +153,23 @@ impl Splitter {
         self.pending.drain(..self.at);
         (self.at, self.crc.at) = (0, 0);
         Ok(self.state == State::Done)
+    }
+
+    /// Takes the buffered bytes of an incomplete payload, if there are at least `bytes_min`, and returns them
+    /// after the key. The next record has the rest of that payload.
+    pub fn take_payload_part(&mut self, bytes_min: usize) -> Option<(&[u8], Vec<u8>)> {
+        if self.state != State::Value || self.payload.len() < bytes_min || self.needs_template_inlining() {
+            return None;
+        }
+        self.taken_parts.get_or_insert_default().sum.update(&self.payload);
+        Some((&self.key, std::mem::take(&mut self.payload)))
+    }
+
+    /// Returns whether the current payload must be rewritten when it is complete.
+    fn needs_template_inlining(&self) -> bool {
+        self.taken_parts.is_none()
+            && !self.valkey
+            && self.payload.first() == Some(&opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF)
     }
 
     /// Takes the bytes that were fed after the end of the snapshot.
@@ -344,7 +365,7 @@ impl Splitter {
         };
         let length =
             usize::try_from(length).map_err(|_| SplitError::Malformed("key length is out of range"))?;
-        if length > PAYLOAD_BYTES_MAX {
+        if length > ITEM_BYTES_MAX {
             return Err(SplitError::Malformed("key is too long"));
         }
         let Some(body) = bytes[head..].get(..length) else {
@@ -424,8 +445,10 @@ impl Splitter {
         let (consumed, done) = self.skipper.advance(bytes)?;
         self.payload.extend_from_slice(&bytes[..consumed]);
         self.at += consumed;
-        if self.payload.len() > PAYLOAD_BYTES_MAX - opcode::PAYLOAD_FOOTER_BYTES {
-            return Err(SplitError::ValueTooLong { key: std::mem::take(&mut self.key) });
+        if self.payload.len() > ITEM_BYTES_MAX && self.state != State::Value {
+            return Err(SplitError::Malformed(
+                "function library, search catalog or hash template is too long",
+            ));
         }
         Ok(done)
     }
@@ -433,12 +456,14 @@ impl Splitter {
     fn read_value(&mut self, records: &mut Vec<Record>) -> Result<bool, SplitError> {
         let done = self.copy_to_payload()?;
         if done {
-            if self.payload[0] == opcode::TYPE_REDIS_HASH_TEMPLATE_LISTPACK_REF && !self.valkey {
+            if self.needs_template_inlining() {
                 self.payload = self.templates.inline_template(&self.payload[1..])?;
             }
             self.payload.append(&mut self.memcached_metadata);
             self.payload.extend_from_slice(&self.version.to_le_bytes());
-            self.payload.extend_from_slice(&Crc64::of(&self.payload).to_le_bytes());
+            let mut sum = self.taken_parts.take().unwrap_or_default().sum;
+            sum.update(&self.payload);
+            self.payload.extend_from_slice(&sum.value().to_le_bytes());
             records.push(Record {
                 db: self.db,
                 read_key: std::mem::take(&mut self.key),
@@ -485,7 +510,7 @@ fn decode_string(head: &[u8], body: &[u8]) -> Result<Vec<u8>, SplitError> {
             let bytes = decode_length(&head[1..])?
                 .and_then(|(first, _)| decode_length(&head[1 + first..]).ok().flatten());
             let bytes = bytes.and_then(|(_, bytes)| usize::try_from(bytes).ok());
-            let bytes = bytes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX);
+            let bytes = bytes.filter(|bytes| *bytes <= ITEM_BYTES_MAX);
             let bytes = bytes.ok_or(SplitError::Malformed("invalid length of a compressed string"))?;
             return lzf::decompress(compressed, bytes)
                 .map_err(|_| SplitError::Malformed("corrupt LZF-compressed string"));
