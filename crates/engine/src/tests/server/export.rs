@@ -501,3 +501,35 @@ fn migration_transfers_values_above_the_replica_output_limit() {
     let state = pair.run_until(|state| state.error.is_some() || state.bytes_behind == 0);
     assert_eq!(state.error, None);
 }
+
+#[test]
+fn one_step_of_an_export_is_bounded_by_bytes() {
+    const ELEMENT_BYTES: usize = 300 << 10;
+    let heads: [&[&[u8]]; 6] = [
+        &[b"RPUSH", b"{moved}"],
+        &[b"SADD", b"{moved}"],
+        &[b"ZADD", b"{moved}", b"1"],
+        &[b"HSET", b"{moved}", b"INDEX"],
+        &[b"XADD", b"{moved}", b"*", b"field"],
+        &[b"SET", b"INDEX"],
+    ];
+    for head in heads {
+        let mut node = Node::standalone();
+        for index in 0..40 {
+            let (name, element) = (format!("{{moved}}{index}"), vec![index; ELEMENT_BYTES]);
+            let args = head.iter().map(|arg| if *arg == b"INDEX" { name.as_bytes() } else { arg });
+            node.run_binary(&args.chain([element.as_slice()]).collect::<Vec<_>>());
+        }
+        let Core { keyspace, server, .. } = &mut node.core;
+        let export = Export::new([moved_slot()].into_iter().collect(), keyspace, Policy::NoEviction);
+        server.begin_export(keyspace, export);
+        let (mut total_bytes, mut is_complete) = (0, false);
+        while !is_complete {
+            is_complete = server.write_exported_keys(keyspace, 1);
+            let before = std::mem::replace(&mut total_bytes, server.export_state().unwrap().bytes_behind);
+            // A scan returns at least one bucket of its table.
+            assert!(total_bytes - before < 12 * ELEMENT_BYTES as u64, "{}", head[0].escape_ascii());
+        }
+        assert!(total_bytes > 40 * ELEMENT_BYTES as u64);
+    }
+}
