@@ -30,7 +30,7 @@ async def copy_keys(source: AsyncCluster[bytes], target: AsyncCluster[bytes], ke
                 continue
             # PTTL returns -1 for a key without an expiry, but RESTORE expects 0.
             ttl_arg, reply = max(ttl_ms, 1) if ttl_ms >= 0 else 0, None
-            if len(payload) > ALWAYS_ACCEPTED_BYTES:
+            if len(key) + len(payload) > ALWAYS_ACCEPTED_BYTES:
                 reply = await run_requests_async(
                     target, large_values.restore(key, ttl_arg, payload, [b"REPLACE"])
                 )

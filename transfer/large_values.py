@@ -38,7 +38,7 @@ RequestSteps: TypeAlias = Generator[Request[Any], Any, R]
 
 
 class ValueTooLargeError(TargetError):
-    """The target accepts a value neither in chunks nor in one request."""
+    """A key exceeds the target's request limit, and chunks cannot avoid that."""
 
 
 @attrs.frozen(order=True)
@@ -72,6 +72,8 @@ class LargeValueWriter:
         limit = yield from self.request_limit(key)
         safe_bytes = limit.size_bytes if limit.is_known else ALWAYS_ACCEPTED_BYTES
         size_bytes = len(key) + len(payload)
+        if limit.is_known and len(key) > limit.size_bytes:
+            return ValueTooLargeError(f"its name exceeds the target's {limit.setting}: raise that setting")
         if size_bytes <= min(safe_bytes, MEMORY_BYTES_MAX):
             return None
         chunk_bytes = max(min(safe_bytes // 2, CHUNK_BYTES_MAX), ALWAYS_ACCEPTED_BYTES)

@@ -120,6 +120,18 @@ def limited() -> Iterator[LocalCluster]:
         yield cluster
 
 
+def test_restore_sends_a_value_above_the_limits_in_chunks(tmp_path: Path) -> None:
+    with standalone(tmp_path / "node") as node:
+        node.execute("SET", "key", BLOCK)
+        node.execute("SAVE")
+        node.execute("DEL", "key")
+        node.execute(*limit_args(LOW_LIMITS))
+        succeed("restore", str(tmp_path / "node" / "dump.rdb"), "--to", str(node.primaries[0]))
+        assert node.execute("KEYS", "*") == [b"key"]
+        assert node.execute("GET", "key") == BLOCK
+
+
+@pytest.mark.extended("restores 20 MB into a node with a replica")
 def test_restore_replaces_an_abandoned_buffer_and_reaches_the_replica_and_the_aof(
     source: Any, backup: str, tmp_path: Path
 ) -> None:
@@ -134,7 +146,7 @@ def test_restore_replaces_an_abandoned_buffer_and_reaches_the_replica_and_the_ao
         assert read_keys(restarted) == read_keys(source)
 
 
-@pytest.mark.extended("restores and imports 20 MB at each kind of port")
+@pytest.mark.extended("restores 20 MB at each kind of port")
 @pytest.mark.parametrize("port", ["url", "redis_url", "cache_url", "plain_url", "proxy_url"])
 def test_restore_works_at_every_kind_of_port(
     source: Any, backup: str, limited: LocalCluster, port: str
@@ -202,7 +214,8 @@ def test_older_replica_causes_a_single_restore_or_a_clear_error(
         assert replica.recv(1)
         done = run("restore", backup, "--to", str(target.primaries[0]))
         assert done.returncode != 0
-        assert "exceed the target's" in done.stderr and "upgrade every host first" in done.stderr
+        assert "exceed the target's" in done.stderr
+        assert "upgrade every host first" in done.stderr
         assert target.execute("EXISTS", "{k}list", "{k}medium:7") == 1
 
         target.execute(*limit_args(HIGH_LIMITS))
@@ -241,7 +254,8 @@ def test_list_above_512_mib_is_restored_imported_and_sent_to_a_tool_with_sync(tm
             while chunk := stream.read(min(remaining_bytes, MIB)):
                 remaining_bytes -= len(chunk)
                 sizes |= {key: len(payload) for _, key, _, payload in reader.feed(chunk)}
-            assert reader.splitter.done and sizes[b"list"] > count * MIB
+            assert reader.splitter.done
+            assert sizes[b"list"] > count * MIB
 
         succeed("import", address, "--to", cluster.url)
         with Cluster.from_url(cluster.url) as target:

@@ -348,7 +348,7 @@ class _PartWorker:
         """Restore the values that need chunks, and yield the other keys."""
         for database, key, expiry_ms, payload in batch:
             reply = None
-            if len(payload) > ALWAYS_ACCEPTED_BYTES:
+            if len(key) + len(payload) > ALWAYS_ACCEPTED_BYTES:
                 self.counts.unconfirmed += 1
                 reply = run_requests(client, writer.restore(key, expiry_ms or 0, payload, self._flags))
                 self.counts.unconfirmed -= not _is_outcome_unknown(reply)

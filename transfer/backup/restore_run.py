@@ -182,9 +182,7 @@ class RestoreRun:
         problems = [*self._failures, *filter(None, (each.indexes.failure_reason for each in self._targets))]
         if count := self.counts.rejected:
             names = join_truncated(self._restorer.rejections)
-            problems.append(
-                f"the target's version is too old for some keys ({count}), which were not restored: {names}"
-            )
+            problems.append(f"the target cannot accept some keys ({count}), which were not restored: {names}")
         if self._evicted:
             problems.append(
                 "the target is too small: it reached maxmemory and evicted keys during the restore "

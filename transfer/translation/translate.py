@@ -116,7 +116,8 @@ class Translator:
             SourceError: the item cannot be applied to a cluster.
         """
         if isinstance(item, KeyRecord):
-            return [item if len(item.payload) > ALWAYS_ACCEPTED_BYTES else restore_command(item)]
+            is_large = len(item.key) + len(item.payload) > ALWAYS_ACCEPTED_BYTES
+            return [item if is_large else restore_command(item)]
         if isinstance(item, CrossDatabaseWrite):
             self.changes.mark_dirty((item.key,))
             return []

@@ -16,7 +16,18 @@ from pycluster.node.replication.handshake import (
 from pycluster.runtime.member_login import INTERNAL_USER, MemberLogin
 
 ID = "0123456789abcdef0123456789abcdef01234567"
-CAPABILITIES = "capa eof capa psync2 capa xidmprecord capa pycluster-catalog-2 capa restorefrom".split()
+CAPABILITIES = [
+    "capa",
+    "eof",
+    "capa",
+    "psync2",
+    "capa",
+    "xidmprecord",
+    "capa",
+    "pycluster-catalog-2",
+    "capa",
+    "restorefrom",
+]
 OTHER_ID = "f" * 40
 REPLICA_INFO = ReplicaInfo(listening_port=7000, password="secret")
 REPLIES = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"
