@@ -33,8 +33,8 @@ _DEFAULT_LIMITS = {"proto-max-bulk-len": 512 << 20, "client-query-buffer-limit":
 _MATCH_BUFFER_KEY = re.compile(rb"\{\d+\}pycluster:restore:[0-9a-f]{32}").fullmatch
 
 R = TypeVar("R")
-RequestSteps: TypeAlias = Generator[Request[Any], Any, R]
-"""Yields each request, and receives its reply or its error."""
+RequestSteps: TypeAlias = Generator[tuple[Request[Any], float], Any, R]
+"""Yields each request with its timeout in seconds, and receives its reply or its error."""
 
 
 class ValueTooLargeError(TargetError):
@@ -95,7 +95,7 @@ class LargeValueWriter:
         if self._limit is None:
             limits = []
             for setting, default in _DEFAULT_LIMITS.items():
-                reply = yield Request((b"CONFIG", b"GET", setting), key, Access.IDEMPOTENT)
+                reply = yield Request((b"CONFIG", b"GET", setting), key, Access.IDEMPOTENT), TIMEOUT_S
                 value = None if isinstance(reply, Exception) else reply_to_dict(reply).get(setting.encode())
                 size_bytes = int(value or default) - _REQUEST_OVERHEAD_BYTES
                 limits.append(RequestLimit(size_bytes, setting, is_known=value is not None))
@@ -108,22 +108,26 @@ class LargeValueWriter:
         buffer = buffer_key(key)
         # If this fails, the buffer expires, and the checksum protects against stale chunks.
         discard: Request[Any] = Request((b"UNLINK", buffer), buffer, Access.IDEMPOTENT)
-        yield discard
+        yield discard, TIMEOUT_S
         reply: object
         for index, start in enumerate(range(0, len(payload), chunk_bytes)):
             if self._is_cancelled():
                 reply = TargetError(f"the restore of key {key!r:.100} was cancelled")
                 break
             chunk = payload[start : start + chunk_bytes]
-            reply = yield Request((b"RESTORECHUNK", buffer, index, chunk), buffer, Access.IDEMPOTENT)
+            reply = yield (
+                Request((b"RESTORECHUNK", buffer, index, chunk), buffer, Access.IDEMPOTENT),
+                TIMEOUT_S,
+            )
             if isinstance(reply, Exception):
                 break
         else:
             args = (b"RESTOREFROM", key, ttl_ms, buffer, *flags)
-            decode_ms = 1_000 * len(payload) // DECODED_BYTES_PER_S_MIN
-            reply = yield Request(args, key, Access.WRITE, block_ms=decode_ms)
+            # As a write, it gets an idempotency token. The client then retries the NOACK of a replica that is
+            # still decoding.
+            reply = yield Request(args, key, Access.WRITE), TIMEOUT_S + len(payload) / DECODED_BYTES_PER_S_MIN
         if isinstance(reply, ResponseError | TargetError):
-            yield discard
+            yield discard, TIMEOUT_S
         return reply
 
 
@@ -141,11 +145,11 @@ def is_buffer_key(key: bytes) -> bool:
 def run_requests(client: Cluster[bytes], steps: RequestSteps[R]) -> R:
     """Run `steps` with the blocking client. Raises ClusterError."""
     try:
-        request = next(steps)
+        request, timeout_s = next(steps)
         while True:
             pipeline = client.pipeline(raise_on_error=False)
             pipeline.run(request)
-            request = steps.send(*pipeline.execute(timeout_s=TIMEOUT_S))
+            request, timeout_s = steps.send(*pipeline.execute(timeout_s=timeout_s))
     except StopIteration as stop:
         result: R = stop.value
         return result
@@ -154,11 +158,11 @@ def run_requests(client: Cluster[bytes], steps: RequestSteps[R]) -> R:
 async def run_requests_async(client: AsyncCluster[bytes], steps: RequestSteps[R]) -> R:
     """Run `steps` with the async client. Raises ClusterError."""
     try:
-        request = next(steps)
+        request, timeout_s = next(steps)
         while True:
             pipeline = client.pipeline(raise_on_error=False)
             pipeline.run(request)
-            request = steps.send(*await pipeline.execute(timeout_s=TIMEOUT_S))
+            request, timeout_s = steps.send(*await pipeline.execute(timeout_s=timeout_s))
     except StopIteration as stop:
         result: R = stop.value
         return result
