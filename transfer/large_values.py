@@ -122,7 +122,7 @@ class LargeValueWriter:
             if isinstance(reply, Exception):
                 break
         else:
-            args = (b"RESTOREFROM", key, ttl_ms, buffer, *flags)
+            args = (b"RESTOREFROM", key, b"%d" % ttl_ms, buffer, *flags)
             # As a write, it gets an idempotency token. The client then retries the NOACK of a replica that is
             # still decoding.
             reply = yield Request(args, key, Access.WRITE), TIMEOUT_S + len(payload) / DECODED_BYTES_PER_S_MIN

@@ -279,6 +279,7 @@ EXTRA_COMMANDS = {
     b"getorlock",
     b"memory|compression-estimate",
     b"once",
+    *(b"restorechunk", b"restorefrom"),
     *(b"hotkeys", b"hotkeys|get", b"hotkeys|help", b"hotkeys|reset", b"hotkeys|start"),
     *(b"hotkeys|sample", b"hotkeys|stop", b"hotkeys|top"),
     *(b"delex", b"digest", b"increx", b"xackdel", b"xcfgset", b"xdelex", b"xidmprecord", b"xnack"),

@@ -379,7 +379,7 @@ class _PartWorker:
         """Send a batch and return the target's reply for each key."""
         pipeline = client.pipeline(raise_on_error=False)
         flags = self._flags
-        calls = [
+        calls: list[tuple[bytes, ...]] = [
             (key, b"%d" % (at_ms or 0), lower_rdb_version(value), *flags) for _, key, at_ms, value in batch
         ]
         for args in calls:
@@ -390,7 +390,7 @@ class _PartWorker:
         replies = list(pipeline.execute())
         if full := [index for index, reply in enumerate(replies) if isinstance(reply, OutOfMemoryError)]:
             for index in full:
-                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE, 1, *calls[index])
+                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE.encode(), b"1", *calls[index])
                 pipeline.run(Request(script_call, calls[index][0], Access.IDEMPOTENT))
             for index, reply in zip(full, pipeline.execute(), strict=True):
                 # If the target denies scripts, the memory error remains the cause to report.

@@ -310,7 +310,7 @@ def test_built_in_command_table_matches_the_server(valkey_cluster: ValkeyCluster
                 frozenset(flag.encode() if isinstance(flag, str) else flag for flag in flags),
                 first,
             )
-    not_in_valkey = {"DELEX", "DIGEST", "GETORLOCK", "INCREX"}
+    not_in_valkey = {"DELEX", "DIGEST", "GETORLOCK", "INCREX", "RESTORECHUNK", "RESTOREFROM"}
     not_in_valkey |= {"XACKDEL", "XCFGSET", "XDELEX", "XIDMPRECORD", "XNACK"}
     assert not not_in_valkey & known.keys()
     for name, spec in BUILT_IN_SPECS.items():

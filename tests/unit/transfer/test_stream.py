@@ -39,7 +39,7 @@ def test_parsing_is_independent_of_chunk_boundaries(cuts: list[int], marked: boo
     record, *commands = feed(stream, b"\n\n" + framed + SET + PING, cuts)
     assert isinstance(record, KeyRecord)
     assert (record.db, record.key, record.expiry_ms) == (0, b"k", 513)
-    assert record.payload.startswith(b"\x00\x01v\x0b\x00")
+    assert record.payload[:].startswith(b"\x00\x01v\x0b\x00")
     assert commands == [
         StreamCommand([b"SET", b"k", b"\r\n\r\n"], 100 + len(SET)),
         StreamCommand([b"PING"], 100 + len(SET) + len(PING)),
