@@ -15,6 +15,7 @@ import attrs
 from pycluster.client import AsyncCluster, Cluster, ResponseError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
+from pycluster.client.routing.acknowledgement import with_marker_write
 from pycluster.client.slots import hash_tag_for_slot, key_slot
 from pycluster.transfer.errors import TargetError
 from pycluster.transfer.replies import reply_to_dict
@@ -81,6 +82,8 @@ class LargeValueWriter:
             reply = yield from self._upload(key, ttl_ms, payload, flags, chunk_bytes)
             if not (isinstance(reply, ResponseError) and reply.code == "NOCHUNK"):
                 break
+        if not isinstance(reply, Exception) and len(payload) > MEMORY_BYTES_MAX:
+            yield from _wait_for_replicas(key, _decode_timeout_s(payload))
         if not _is_unsupported(reply):
             return reply
         if size_bytes <= limit.size_bytes:
@@ -125,7 +128,7 @@ class LargeValueWriter:
             args = (b"RESTOREFROM", key, b"%d" % ttl_ms, buffer, *flags)
             # As a write, it gets an idempotency token. The client then retries the NOACK of a replica that is
             # still decoding.
-            reply = yield Request(args, key, Access.WRITE), TIMEOUT_S + len(payload) / DECODED_BYTES_PER_S_MIN
+            reply = yield Request(args, key, Access.WRITE), _decode_timeout_s(payload)
         if isinstance(reply, ResponseError | TargetError):
             yield discard, TIMEOUT_S
         return reply
@@ -171,8 +174,23 @@ async def run_requests_async(client: AsyncCluster[bytes], steps: RequestSteps[R]
 _hash_tag = cache(hash_tag_for_slot)
 
 
+def _decode_timeout_s(payload: Payload) -> float:
+    return TIMEOUT_S + len(payload) / DECODED_BYTES_PER_S_MIN
+
+
+def _wait_for_replicas(key: bytes, timeout_s: float) -> RequestSteps[None]:
+    """Wait while the replicas decode a value, because further keys could overflow their output buffers.
+
+    This is only backpressure, so a failure does not fail the key.
+    """
+    role = yield Request((b"ROLE",), key, Access.IDEMPOTENT), TIMEOUT_S
+    if isinstance(role, list) and role[0] == b"master" and role[2]:
+        wait: Request[Any] = Request((b"WAIT", len(role[2]), int(1_000 * timeout_s)), key, Access.IDEMPOTENT)
+        yield with_marker_write(wait, key_slot(key)), timeout_s + TIMEOUT_S
+
+
 def _is_unsupported(reply: object) -> bool:
-    """Return whether the target, one of its replicas or the user's permissions rule out chunks."""
+    """Return whether the target, a replica, an ACL or a key-by-key migration prevents chunks."""
     return isinstance(reply, ResponseError) and (
-        reply.code in ("NOSUPPORT", "NOPERM") or reply.message.startswith("ERR unknown command")
+        reply.code in ("NOSUPPORT", "NOPERM", "TRYAGAIN") or reply.message.startswith("ERR unknown command")
     )

@@ -294,7 +294,7 @@ impl<R: Record> RecordTable<R> {
         next.map_or(0, u64::from)
     }
 
-    /// Runs one scan step in table order, and prefetches a fixed-size batch of records so that their cache misses
+    /// Runs one scan step in table order, and prefetches a batch of records so that their cache misses
     /// overlap. Each record is visited exactly once if the table is not modified.
     pub(crate) fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(R::View<'a>)) -> u64 {
         let (cells, next) = self.next_cells(cursor);
@@ -305,7 +305,8 @@ impl<R: Record> RecordTable<R> {
     /// Collects the next batch of cells and prefetches their records. Returns the cells and the next cursor.
     fn next_cells(&self, cursor: u64) -> (Vec<Cell>, Option<u64>) {
         let mut cells = Vec::with_capacity(BATCH_RECORDS);
-        let next = self.table.scan(cursor, &mut { BATCH_RECORDS }, &mut |cell: Cell| {
+        let mut count = (BATCH_BYTES * self.len() / self.record_bytes.max(1)).clamp(1, BATCH_RECORDS);
+        let next = self.table.scan(cursor, &mut count, &mut |cell: Cell| {
             prefetch(cell.pointer().as_ptr());
             cells.push(cell);
         });
@@ -352,6 +353,8 @@ fn write_record<R: Record>(slabs: &mut SlabAllocator, new: R::View<'_>) -> NonNu
 
 /// Number of records that are prefetched together during iteration.
 const BATCH_RECORDS: usize = 32;
+/// A batch has fewer records if that many of the average size would exceed this.
+const BATCH_BYTES: usize = 256 << 10;
 
 /// Iterator over the records of a table.
 pub struct Records<'a, R> {

@@ -527,8 +527,7 @@ fn one_step_of_an_export_is_bounded_by_bytes() {
         while !is_complete {
             is_complete = server.write_exported_keys(keyspace, 1);
             let before = std::mem::replace(&mut total_bytes, server.export_state().unwrap().bytes_behind);
-            // A scan returns at least one bucket of its table.
-            assert!(total_bytes - before < 12 * ELEMENT_BYTES as u64, "{}", head[0].escape_ascii());
+            assert!(total_bytes - before < 3 * ELEMENT_BYTES as u64, "{}", head[0].escape_ascii());
         }
         assert!(total_bytes > 40 * ELEMENT_BYTES as u64);
     }

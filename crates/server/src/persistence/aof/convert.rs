@@ -129,7 +129,11 @@ impl LoadTarget for Converter {
                 let db = key.db.to_string();
                 write_command(&mut self.commands, [b"SELECT", db.as_bytes()].into_iter());
             }
-            self.writer.write(&mut self.commands, entry);
+            self.writer.reset();
+            while self.error.is_none() && !self.writer.step(&mut self.commands, entry, WRITE_BUFFER_BYTES) {
+                self.error = self.file.write_all(&self.commands).err();
+                self.commands.clear();
+            }
         }
         self.keyspace.database_mut(key.db).remove(&hashed);
         while self.keyspace.free_step(MEMBERS_FREED_PER_STEP) {}

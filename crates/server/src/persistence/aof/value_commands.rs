@@ -6,7 +6,7 @@ use pycluster_store::collections::extension::Rewrite;
 use pycluster_store::collections::list::End;
 use pycluster_store::collections::list::packed::PackedList;
 use pycluster_store::collections::sorted_set::{ScoredMember, packed};
-use pycluster_store::collections::{HashView, Object, SetView};
+use pycluster_store::collections::{Field, HashView, Object, SetEncoding, SetView};
 use pycluster_store::keyspace::{Collection, EntryRef, Value, ValueType};
 use pycluster_store::rdb::dump_payload;
 
@@ -17,6 +17,8 @@ use crate::replication::{write_array_header, write_bulk, write_command};
 const MEMBERS_PER_COMMAND_MAX: usize = 64;
 /// The number of members to write between checks of the output size.
 pub(super) const MEMBERS_PER_STEP: usize = 512;
+/// The number of batches of a hash table that hold about as many members.
+const BATCHES_PER_STEP: usize = 16;
 /// A command and a step also end with the member that takes them to this size.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 
@@ -194,11 +196,18 @@ impl MemberBatch {
             ValueType::List => self.write_list(out, key, collection, from as usize) as u64,
             ValueType::Set => {
                 let (head, mut digits) = ([b"SADD", key], itoa::Buffer::new());
-                let next = scan_step(out, from, |out, cursor, count| {
-                    SetView::new(collection).scan(cursor, count, |member| {
-                        self.add(out, head, [member.text(&mut digits)]);
-                    })
-                });
+                let next = match collection {
+                    Collection::Object(Object::Set(set)) if set.encoding() == SetEncoding::HashTable => {
+                        scan_step(out, from, |out, cursor| {
+                            set.scan_batch(cursor, |member| self.add(out, head, [member]))
+                        })
+                    }
+                    _ => {
+                        let members = SetView::new(collection).members();
+                        members.for_each(|member| self.add(out, head, [member.text(&mut digits)]));
+                        0
+                    }
+                };
                 self.flush::<1>(out, head);
                 next
             }
@@ -241,7 +250,7 @@ impl MemberBatch {
                 0
             }
             Collection::Object(Object::SortedSet(set)) => {
-                scan_step(out, from, |out, cursor, count| set.scan(cursor, count, |member| add(out, member)))
+                scan_step(out, from, |out, cursor| set.scan_batch(cursor, |member| add(out, member)))
             }
             Collection::Object(_) => 0,
         };
@@ -249,17 +258,23 @@ impl MemberBatch {
         next
     }
 
-    fn write_hash(&mut self, out: &mut Vec<u8>, key: &[u8], hash: Collection<'_>, from: u64) -> u64 {
+    fn write_hash<'a>(&mut self, out: &mut Vec<u8>, key: &[u8], hash: Collection<'a>, from: u64) -> u64 {
         let head: [&[u8]; 2] = [b"HSET", key];
         let mut deadlines = Vec::new();
-        // With the time set to `i64::MIN`, no field counts as expired.
-        let view = HashView::new(hash, i64::MIN);
-        let next = scan_step(out, from, |out, cursor, count| {
-            view.scan(cursor, count, |field| {
-                self.add(out, head, [field.name, field.value]);
-                deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));
-            })
-        });
+        let mut add = |out: &mut Vec<u8>, field: Field<'a>| {
+            self.add(out, head, [field.name, field.value]);
+            deadlines.extend(field.expiry_ms.map(|expiry_ms| (field.name, expiry_ms)));
+        };
+        let next = match hash {
+            Collection::Object(Object::Hash(hash)) if !hash.has_listpack_encoding() => {
+                scan_step(out, from, |out, cursor| hash.visit_batch(cursor, |field| add(out, field)))
+            }
+            _ => {
+                // With the time set to `i64::MIN`, no field counts as expired.
+                HashView::new(hash, i64::MIN).fields().for_each(|field| add(out, field));
+                0
+            }
+        };
         self.flush::<2>(out, head);
         for (name, expiry_ms) in deadlines {
             let time = expiry_ms.to_string();
@@ -269,16 +284,14 @@ impl MemberBatch {
     }
 }
 
-/// Calls `scan` with a cursor and a count until a step has enough members or bytes. Returns the next cursor, or
-/// 0 at the end. The count starts at 1 and doubles, because the size of the members is unknown.
-fn scan_step(out: &mut Vec<u8>, from: u64, mut scan: impl FnMut(&mut Vec<u8>, u64, usize) -> u64) -> u64 {
-    let end = out.len() + BATCH_BYTES;
-    let (mut cursor, mut count) = (from, 1);
-    loop {
-        cursor = scan(out, cursor, count);
-        count *= 2;
-        if cursor == 0 || count >= MEMBERS_PER_STEP || out.len() >= end {
-            return cursor;
+/// Calls `write_batch` with a cursor until a step has enough bytes. Returns the next cursor, or 0 at the end.
+fn scan_step(out: &mut Vec<u8>, from: u64, mut write_batch: impl FnMut(&mut Vec<u8>, u64) -> u64) -> u64 {
+    let (mut cursor, end) = (from, out.len() + BATCH_BYTES);
+    for _ in 0..BATCHES_PER_STEP {
+        cursor = write_batch(out, cursor);
+        if cursor == 0 || out.len() >= end {
+            break;
         }
     }
+    cursor
 }

@@ -70,7 +70,7 @@ impl HashObject {
     }
 
     /// Returns true if OBJECT ENCODING reports `listpack`.
-    pub(crate) fn has_listpack_encoding(&self) -> bool {
+    pub fn has_listpack_encoding(&self) -> bool {
         self.listpack
     }
 
@@ -142,8 +142,8 @@ impl HashObject {
         self.fields.scan(cursor, count, visit)
     }
 
-    /// Visits the next batch of fields, including expired ones. See [`RecordTable::batch`].
-    pub(crate) fn visit_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
+    /// Visits the next batch of fields, including expired ones. See `RecordTable::scan_batch`.
+    pub fn visit_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(Field<'a>)) -> u64 {
         self.fields.scan_batch(cursor, visit)
     }
 

@@ -76,8 +76,8 @@ impl SetObject {
         self.members.scan(cursor, count, visit)
     }
 
-    /// Visits the next batch of members. See [`RecordTable::scan_batch`].
-    pub(crate) fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
+    /// Visits the next batch of members. See `RecordTable::scan_batch`.
+    pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(&'a [u8])) -> u64 {
         self.members.scan_batch(cursor, visit)
     }
 

@@ -147,6 +147,11 @@ impl SortedSet {
         self.table.scan(cursor, count, visit)
     }
 
+    /// Visits the next batch of members. See `RecordTable::scan_batch`.
+    pub fn scan_batch<'a>(&'a self, cursor: u64, visit: impl FnMut(ScoredMember<'a>)) -> u64 {
+        self.table.scan_batch(cursor, visit)
+    }
+
     /// Iterates over all members in an unspecified order.
     pub fn members(&self) -> impl Iterator<Item = ScoredMember<'_>> {
         self.table.iter()
