@@ -269,7 +269,7 @@ fn load_errors_include_the_offset() {
         ),
         (
             header().opcode(opcode::TYPE_STRING).length(1 << 40).0,
-            "a string of 1099511627776 bytes exceeds the limit of 536870912 bytes at offset 19",
+            "a string of 1099511627776 bytes exceeds the limit of 2147483647 bytes at offset 19",
         ),
         (
             header().string_list(opcode::TYPE_HASH, "key", &["a", "1", "a", "2"], 2).finish(),
