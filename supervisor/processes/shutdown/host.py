@@ -3,7 +3,6 @@
 import signal
 import sys
 import time
-from collections import Counter
 
 import attrs
 
@@ -37,7 +36,7 @@ from pycluster.supervisor.wording import join_truncated
 
 # Polling interval while waiting for a lock to be released.
 LOCK_POLL_INTERVAL_S = 0.01
-# A node's wait for its disk is reported once it has been seen this many times in a row.
+# A wait for the disk is reported once it has been seen this many times in a row.
 DISK_WAIT_CHECKS_MIN = 3
 # How long an unresponsive supervisor is observed before it is killed.
 STARVATION_SAMPLE_MS = 500
@@ -115,24 +114,23 @@ class ShutdownProgress:
     _directory: ClusterDirectory
     _config: ClusterConfig
     _last_line: str = attrs.field(default="", init=False)
-    _disk_wait_checks: Counter[str] = attrs.field(factory=Counter, init=False)
-    _has_seen_disk_wait: bool = attrs.field(default=False, init=False)
+    _disk_wait_checks: int = attrs.field(default=0, init=False)
 
     def show(self) -> None:
         """Print the nodes that are still running, and why if their disk is slow."""
         alive = adoption.running_nodes(self._directory, self._config)
         names = [plan.name for plan in self._config.nodes if plan.node_id in alive]
-        self._disk_wait_checks = Counter(
-            {
-                node_id: self._disk_wait_checks[node_id] + 1
-                for node_id, node in alive.items()
-                if node.identity.has_thread_in_disk_wait()
-            }
+        # The supervisor writes the shutdown marker before it signals the nodes.
+        processes = (
+            adoption.running_supervisor(self._directory),
+            *(each.identity for each in alive.values()),
         )
-        self._has_seen_disk_wait |= DISK_WAIT_CHECKS_MIN in self._disk_wait_checks.values()
+        if self._disk_wait_checks < DISK_WAIT_CHECKS_MIN:
+            is_waiting = any(each.has_thread_in_disk_wait() for each in processes if each)
+            self._disk_wait_checks = self._disk_wait_checks + 1 if is_waiting else 0
         if names:
             reason = "to save and exit" if self._config.saves_on_shutdown else "to exit"
-            cause = f": {self.slow_disk_advice}" if self._has_seen_disk_wait else ""
+            cause = f": {self.slow_disk_advice}" if self._disk_wait_checks == DISK_WAIT_CHECKS_MIN else ""
             self.report(f"waiting for {join_truncated(names)} {reason}{cause}")
 
     @property
