@@ -9,6 +9,7 @@ from pycluster.runtime.parsing.backfills import parse_backfills
 from pycluster.runtime.parsing.info import PARSE_ERRORS
 from pycluster.supervisor.metrics.exporter_names import COUNTERS, GAUGES
 from pycluster.supervisor.metrics.exposition import Series, escape, is_number
+from pycluster.supervisor.metrics.series_cache import cache_latest
 from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
 from pycluster.supervisor.monitoring.node_problems import parse_pairs
 
@@ -219,7 +220,7 @@ _COMMAND_METRICS = (
 )
 
 
-@lru_cache(maxsize=10_000)
+@cache_latest
 def _render_command_metrics(
     labels: str, stats: str, percentiles: str, histogram: Histogram | None
 ) -> tuple[str, ...]:
@@ -249,7 +250,7 @@ def _render_histogram(histogram: Histogram, usec: int, labels: str) -> str:
     return _histogram_template(labels, bounds) % (*values, histogram.calls, usec, histogram.calls)
 
 
-@lru_cache(maxsize=10_000)
+@cache_latest
 def _histogram_template(labels: str, bounds: tuple[int, ...]) -> str:
     """Return a template for a command's histogram, with `%s` for each value."""
     name, labels = "redis_commands_latencies_usec", labels.replace("%", "%%")

@@ -1,5 +1,6 @@
 """The process that serves `/metrics` and the console. Nothing depends on it, so it may exit at any time."""
 
+import gc
 import json
 import logging
 import signal
@@ -49,6 +50,8 @@ log = logging.getLogger(__name__)
 
 NODE_TIMEOUT_S = 2.0
 """Timeout for querying a node. Prometheus's default scrape timeout is ten seconds."""
+GARBAGE_INTERVAL_S = 15.0
+"""The time between full garbage collections."""
 CACHE_TTL_MS = 100
 """The rendered page is cached for this long."""
 DEFERRED_MODULES = (
@@ -101,6 +104,7 @@ async def _serve(spec: MetricsSpec) -> None:
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(metrics.findings.run, lambda: HostState(directory, metrics.config()))
+            tasks.start_soon(_collect_garbage)
             if spec.port:
                 tasks.start_soon(metrics.reachability.run, metrics.config)
                 server = HttpListener(metrics.config, metrics.respond)
@@ -118,6 +122,15 @@ async def _serve(spec: MetricsSpec) -> None:
                 log.info("serving the console on %s port %d", spec.console_bind, spec.console_port)
             async for _signum in signals:
                 tasks.cancel_scope.cancel()
+
+
+async def _collect_garbage() -> None:
+    """Free closed TLS connections. Each is a reference cycle whose native buffers trigger no collection."""
+    # Excluding the modules' objects makes a collection cheap.
+    gc.freeze()
+    while True:
+        await trio.sleep(GARBAGE_INTERVAL_S)
+        gc.collect()
 
 
 class MetricsHandler:

@@ -54,8 +54,8 @@ def test_map_files_and_memory_stay_flat_for_a_year(hosts: tuple[Host, ...], tmp_
         assert second.get("key") == "value"
     assert len([*backups.glob("[!.]*")]) == 2
     (warm_files, warm_memory), (files, memory) = usage[WARM_UP_MONTHS - 1], usage[-1]
-    print({name: (size, files.get(name)) for name, size in warm_files.items()})
-    print({name: (size >> 10, memory.get(name, 0) >> 10) for name, size in warm_memory.items()})
+    for name in warm_memory:
+        print(name, "KiB by month:", [each.get(name, 0) >> 10 for _files, each in usage])
     assert files.keys() == warm_files.keys()
     assert not {name: size for name, size in files.items() if size > warm_files[name] + FILE_GROWTH_MAX}
     assert memory.keys() >= warm_memory.keys(), "a process has restarted"

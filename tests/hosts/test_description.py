@@ -8,6 +8,7 @@ import pytest
 from hosts.machines import Host, wait_for_placement, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
+from pycluster.cluster.map.fact_names import REGISTERED_HOST_PREFIX
 from pycluster.supervisor.changes.checks.ports import bind_errno
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.duties.backup_schedule import Schedule
@@ -93,6 +94,11 @@ def test_port_that_is_taken_on_another_host_is_refused_or_opened_later(hosts: tu
     assert (second.cli.path.exists(), len(first.cluster_map.hosts)) == (False, 1)
     second.join(first)
     wait_for_replicas(first, 1)
+    markers = {REGISTERED_HOST_PREFIX + host.host_id for host in (first, second)}
+    wait_until(
+        lambda: all(host.cli.config.common.keys() >= markers for host in (first, second)),
+        "the hosts to register their users",
+    )
     with closing(second.machine.run(lambda: socket.create_server((second.machine.address, 6380)))):
         configs = first.cli.config, second.cli.config
         refused = first.cli.run("up", "--redis-port", "6380", "--hz", "20", "--cache", "200mb")

@@ -409,6 +409,8 @@ def test_map_full_of_tombstones_recovers_once_all_hosts_are_upgraded(
     for host in (first, second):
         wait_until(lambda: host.directory.config_file.stat().st_size < 20_000, "the compaction")  # noqa: B023
         assert sorted(host.node().acl_users()) == ["ada", "application", "default"]
+    # A state file also holds the previous version of the map, which was too large for a rollback.
+    first.cli.succeed("acl", "set", "ada", "off")
     for place in installed:
         install(place, before / ".venv")
     first.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
