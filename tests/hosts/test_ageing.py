@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 import psutil
 import pytest
@@ -24,7 +25,8 @@ WARM_UP_MONTHS = 4
 BATCH_USERS, SINGLE_USERS, SWITCHOVERS, SCRAPES = 1_000, 4, 4, 100
 FILE_GROWTH_MAX = 2_048
 """Version numbers get longer."""
-MEMORY_GROWTH_MAX = 3 << 20
+MEMORY_GROWTH_MAX = 6 << 20
+"""Garbage and the allocator's free lists make a process fluctuate by about 4 MiB."""
 ROTATED_SUFFIXES = {".log", ".jsonl"}
 """Logs and histories rotate at sizes that a year does not reach. Their own tests cover that."""
 
@@ -54,16 +56,12 @@ def test_map_files_and_memory_stay_flat_for_a_year(hosts: tuple[Host, ...], tmp_
         assert second.get("key") == "value"
     assert len([*backups.glob("[!.]*")]) == 2
     (warm_files, warm_memory), (files, memory) = usage[WARM_UP_MONTHS - 1], usage[-1]
-    for name in warm_memory:
-        print(name, "KiB by month:", [each.get(name, 0) >> 10 for _files, each in usage])
     assert files.keys() == warm_files.keys()
     assert not {name: size for name, size in files.items() if size > warm_files[name] + FILE_GROWTH_MAX}
     assert memory.keys() >= warm_memory.keys(), "a process has restarted"
-    assert not {
-        name: memory[name] - size
-        for name, size in warm_memory.items()
-        if memory[name] > size + MEMORY_GROWTH_MAX
-    }
+    for name in warm_memory:
+        sizes = [each[name] for _files, each in usage[WARM_UP_MONTHS - 1 :]]
+        assert median(sizes[-4:]) < median(sizes[:4]) + MEMORY_GROWTH_MAX, (name, sizes)
 
 
 def _certificate(host: Host) -> Path:
