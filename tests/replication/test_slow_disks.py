@@ -174,6 +174,7 @@ def test_replica_with_a_full_queue_stops_applying_and_keeps_its_link(start, star
         wait_for_field(replica, "write_stall_ms", 5_000)
         assert replica.client.info()["aof_buffer_length"] < QUEUE_BYTES_MAX + 2 * len(VALUE)
         assert (replica.is_linked, replica.client.exists("large", "last")) == (True, 1)
+        assert replica.client.info()["blocked_clients"] == 0
     wait_in_sync(primary, replica)
     stats = primary.client.info("stats")
     assert (stats["sync_full"], stats["sync_partial_ok"]) == (1, 0)

@@ -74,8 +74,10 @@ pub(super) fn ignores_token(core: &Core, session: &Session, entry: Entry, args: 
     if session.flags.contains(SessionFlags::MULTI) && !matches!(spec.name, "exec" | "discard") {
         return true;
     }
-    // A token's record is a write, so it would make a read-only script wait for the end of CLIENT PAUSE WRITE.
-    if server.waiting.pauses.client.is_none() || !spec.accepts_arg_count(args.len()) {
+    // A token's record is a write, so it would make a read-only script wait for the end of CLIENT PAUSE WRITE,
+    // or for the disk.
+    let is_paused = server.waiting.pauses.client.is_some() || server.waits_for_disk(Flags::WRITE);
+    if !is_paused || !spec.accepts_arg_count(args.len()) {
         return false;
     }
     let flags = match &session.transaction {

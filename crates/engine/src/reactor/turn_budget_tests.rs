@@ -38,9 +38,7 @@ fn aof_is_written_before_the_event_loop_budget_is_spent() {
     let mut wire = host.connect();
     host.run(&mut wire, "CONFIG SET appendfsync no appendonly yes");
     let start = Instant::now();
-    while host.core.server.persistence.snapshots.running.is_some()
-        || host.core.server.persistence.aof.rewrites.scheduled
-    {
+    while !host.core.server.persistence.aof.is_loadable() {
         assert!(start.elapsed() < TICK_INTERVAL, "the AOF base file was not written in time");
         host.wait();
     }

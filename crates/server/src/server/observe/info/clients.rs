@@ -24,7 +24,12 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     );
     fields.add("client_recent_max_output_buffer", largest(|client| client.reply.queue.memory_bytes()));
     // As in Redis, paused clients count as blocked.
-    let paused = server.clients.others().filter(|client| client.session.waiting == WaitReason::Pause).count();
+    let paused = server
+        .clients
+        .others()
+        .filter(|client| client.session.waiting == WaitReason::Pause)
+        .filter(|client| !client.session.flags.contains(SessionFlags::PRIMARY))
+        .count();
     fields.add(
         "blocked_clients",
         server.waiting.blocking.clients_len() + server.replication.waits.len() + paused,
