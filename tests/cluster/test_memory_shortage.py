@@ -137,7 +137,7 @@ def test_stalled_backup_is_disconnected_when_memory_is_short(host: Host) -> None
         wait_until(lambda: node.info("replication")["connected_slaves"] == 0, "the disconnect")
 
 
-def test_snapshot_on_a_stalled_disk_delays_clients_when_memory_is_short(host: Host) -> None:
+def test_snapshot_on_a_stalled_disk_delays_only_writes_when_memory_is_short(host: Host) -> None:
     node = redis.Redis(port=host.node_port)
     overwrite_keys(node)
     # The save blocks until its temporary file, a pipe, has a reader.
@@ -149,5 +149,11 @@ def test_snapshot_on_a_stalled_disk_delays_clients_when_memory_is_short(host: Ho
         assert "rdb_memory_wait_ms" not in node.info("persistence")
         host.memory.set_available(RESERVE_MIB // 8)
         wait_until(lambda: "rdb_memory_wait_ms" in node.info("persistence"), "the backpressure")
+        writer = socket.create_connection(("127.0.0.1", host.node_port))
+        writer.sendall(encode([b"SET", b"postponed", b"1"]))
+        wait_until(lambda: node.info("clients")["blocked_clients"], "the write to wait")
+        assert node.get("postponed") is None
     finally:
         pipe.read_bytes()
+    with writer:
+        assert writer.recv(5) == b"+OK\r\n"

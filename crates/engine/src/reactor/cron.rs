@@ -79,6 +79,7 @@ impl Reactor {
         if was_loading_snapshot {
             self.resume_upstream(core);
         }
+        self.resume_full_sync(core);
         self.settle_provisional(core);
         self.resume_listeners();
         // There may be many clients, so check them at most `hz` times per second even when ticks are faster.

@@ -236,6 +236,7 @@ impl Reactor {
                     Source::Waker => {
                         self.waker.reset();
                         core.handle_disk_reports();
+                        self.resume_full_sync(core);
                         self.serve_migrations(core);
                         self.serve_searches(core);
                     }

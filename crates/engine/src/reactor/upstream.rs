@@ -71,6 +71,10 @@ impl Reactor {
             if core.server.scripting.scripts.is_busy() || core.server.replication.is_loading_snapshot {
                 break;
             }
+            if core.server.replication.waits_for_sync_file() {
+                client.session.waiting = WaitReason::Pause;
+                break;
+            }
             result = match receive_into(client, &mut buffer) {
                 Ok(0) => Err(ConnectionClosed),
                 Ok(count) => {
@@ -102,7 +106,25 @@ impl Reactor {
         !core.server.replication.is_loading_snapshot
     }
 
-    /// Acknowledges a snapshot that has just been loaded from its file, and applies the stream that came with it.
+    /// Continues a full sync that has waited for its file.
+    pub(super) fn resume_full_sync(&mut self, core: &mut Core) {
+        // A script must stay atomic.
+        if core.server.scripting.scripts.is_busy() {
+            return;
+        }
+        let replication = &core.server.replication;
+        let upstream = replication.upstream.as_ref().filter(|upstream| upstream.sync.is_some());
+        let Some(client) = upstream.and_then(|upstream| core.server.clients.get_mut(upstream.client?)) else {
+            return;
+        };
+        if std::mem::take(&mut client.session.waiting) == WaitReason::Pause
+            || replication.waits_for_sync_file()
+        {
+            self.resume_upstream(core);
+        }
+    }
+
+    /// Continues once a snapshot's file has been written or loaded, with the stream that came with the snapshot.
     pub(super) fn resume_upstream(&mut self, core: &mut Core) {
         let replication = &mut core.server.replication;
         let Some(upstream) = replication.upstream.as_mut().filter(|_| !replication.is_loading_snapshot)
@@ -149,6 +171,10 @@ impl Reactor {
                 }
             }
             if !sync.is_done() {
+                return Ok(());
+            }
+            if sync.waits_for_disk() {
+                upstream.unapplied_bytes = bytes.to_vec();
                 return Ok(());
             }
             let (db, count) = (sync.stream_db(), core.keyspace.database_count());

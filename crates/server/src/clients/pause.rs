@@ -24,7 +24,7 @@ bitflags! {
         const MESSAGES = 16;
         /// Subscriptions are moving to this node, on which any write may publish a keyspace event.
         const EVENTS = 32;
-        /// The AOF's queue is full. On a replica, the primary's stream is paused instead of the clients.
+        /// The AOF's or a snapshot's queue is full. On a replica, the primary's stream is paused instead of the clients.
         const DISK = 64;
     }
 }

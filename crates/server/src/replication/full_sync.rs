@@ -3,8 +3,7 @@
 //! The snapshot goes into a second keyspace or, if both copies would not fit, into a file.
 
 use std::fmt;
-use std::fs::File;
-use std::io::Write;
+use std::io;
 use std::thread::JoinHandle;
 
 use pycluster_resp::parse_i64;
@@ -16,6 +15,7 @@ use super::history::ReplicationId;
 use super::snapshot_framing::Framing;
 use super::snapshot_header::HeaderError;
 use super::sync_capacity::SyncCapacity;
+use super::sync_file::{Phase, SyncFile};
 use crate::scripts::Libraries;
 
 /// The length of the snapshot prefix that contains the replication position and the primary's memory usage.
@@ -34,7 +34,7 @@ pub enum FullSyncError {
     /// There is no space for the snapshot, as the message explains.
     NoSpace(String),
     /// The file for the snapshot could not be written.
-    File(std::io::Error),
+    File(io::Error),
 }
 
 impl From<HeaderError> for FullSyncError {
@@ -72,8 +72,10 @@ impl fmt::Display for FullSyncError {
 enum Destination {
     /// Buffers the start of the snapshot, in case the destination turns out to be a file.
     Undecided(Vec<u8>),
+    /// Continues to buffer while the file is being created, which may fail.
+    Creating(Vec<u8>, SyncFile),
     Memory,
-    File(File),
+    File(SyncFile),
 }
 
 /// A full sync that is being received.
@@ -121,6 +123,16 @@ impl FullSync {
         matches!(self.framing, Framing::Done)
     }
 
+    /// Returns whether the sync waits for its file. No input may be read meanwhile, and a received snapshot is not
+    /// complete yet. [`FullSync::feed`] checks the file's progress, also without input.
+    pub fn waits_for_disk(&self) -> bool {
+        match &self.destination {
+            Destination::Creating(..) => true,
+            Destination::File(file) => file.is_behind(),
+            Destination::Undecided(_) | Destination::Memory => false,
+        }
+    }
+
     /// Returns the snapshot's size, if the header gave one.
     pub fn total_bytes(&self) -> Option<u64> {
         match self.framing {
@@ -149,11 +161,12 @@ impl FullSync {
         if self.is_done() && self.parses_input() && !self.loader.is_finished() {
             return Err(FullSyncError::EndMismatch);
         }
+        self.poll_file()?;
         Ok(at)
     }
 
     /// Takes the file that has received the snapshot, if there is one. `keyspace` does not have the data then.
-    pub(crate) fn take_file(&mut self) -> Option<File> {
+    pub(crate) fn take_file(&mut self) -> Option<SyncFile> {
         match std::mem::replace(&mut self.destination, Destination::Memory) {
             Destination::File(file) => Some(file),
             _ => None,
@@ -177,7 +190,7 @@ impl FullSync {
     /// Aborts the sync and frees the received data.
     pub fn abort(mut self) {
         self.loader.abandon(&mut self.keyspace);
-        free_in_background((self.keyspace, self.destination));
+        free_in_background(self.keyspace);
     }
 
     /// Returns whether the input is parsed. On its way to a file, another server's snapshot is parsed too, so that
@@ -203,10 +216,11 @@ impl FullSync {
                 prefix.extend_from_slice(bytes);
                 if prefix.len() >= PREFIX_BYTES {
                     let prefix = std::mem::take(prefix);
-                    self.destination = self.choose_destination(&prefix)?;
+                    self.destination = self.choose_destination(prefix)?;
                 }
             }
-            Destination::File(file) => file.write_all(bytes).map_err(FullSyncError::File)?,
+            Destination::Creating(prefix, _) => prefix.extend_from_slice(bytes),
+            Destination::File(file) => file.write(bytes.to_vec()),
             Destination::Memory => {
                 let is_due = previous_bytes / MEMORY_CHECK_BYTES < self.received_bytes / MEMORY_CHECK_BYTES;
                 if is_due && self.capacity.has_old_data() && SpareMemory::read().spare_bytes() == 0 {
@@ -218,13 +232,44 @@ impl FullSync {
         Ok(())
     }
 
-    fn choose_destination(&self, prefix: &[u8]) -> Result<Destination, FullSyncError> {
-        let new_bytes = self.aux_number(b"used-mem");
-        let Some(mut file) = self.capacity.choose_file(new_bytes).map_err(FullSyncError::NoSpace)? else {
-            return Ok(Destination::Memory);
+    fn choose_destination(&self, prefix: Vec<u8>) -> Result<Destination, FullSyncError> {
+        let file = self.capacity.choose_file(self.new_bytes()).map_err(FullSyncError::NoSpace)?;
+        Ok(file.map_or(Destination::Memory, |file| Destination::Creating(prefix, file)))
+    }
+
+    /// Follows the progress of the file's thread.
+    fn poll_file(&mut self) -> Result<(), FullSyncError> {
+        if matches!(self.destination, Destination::Undecided(_) | Destination::Memory) {
+            return Ok(());
+        }
+        let new_bytes = self.new_bytes();
+        self.destination = match std::mem::replace(&mut self.destination, Destination::Memory) {
+            Destination::Creating(prefix, mut file) => match poll_with_fallback(&mut file, new_bytes) {
+                Ok(Phase::Creating) => Destination::Creating(prefix, file),
+                Ok(_) => {
+                    file.write(prefix);
+                    Destination::File(file)
+                }
+                Err(error) => {
+                    self.capacity.fall_back_to_memory(new_bytes, &error).map_err(FullSyncError::NoSpace)?;
+                    Destination::Memory
+                }
+            },
+            destination => destination,
         };
-        file.write_all(prefix).map_err(FullSyncError::File)?;
-        Ok(Destination::File(file))
+        let is_done = self.is_done();
+        if let Destination::File(file) = &mut self.destination {
+            if is_done {
+                file.finish();
+            }
+            poll_with_fallback(file, new_bytes).map_err(FullSyncError::File)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the memory that the new data needs.
+    fn new_bytes(&self) -> u64 {
+        self.capacity.estimate_bytes(self.aux_number(b"used-mem"))
     }
 
     fn aux_number(&self, name: &[u8]) -> Option<u64> {
@@ -236,6 +281,15 @@ impl fmt::Debug for FullSync {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FullSync {{ {:?}, {:?} }}", self.framing, self.loader)
     }
+}
+
+/// Returns the phase of a file. A stalled disk is an error if memory can hold the `new_bytes` instead.
+fn poll_with_fallback(file: &mut SyncFile, new_bytes: u64) -> io::Result<Phase> {
+    let phase = file.poll()?;
+    if file.check_stall() && new_bytes <= SpareMemory::read().spare_bytes() {
+        return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk is stalled"));
+    }
+    Ok(phase)
 }
 
 /// A load target that removes each key as soon as it is stored.
@@ -253,7 +307,7 @@ impl LoadTarget for Discard<'_> {
     }
 }
 
-/// Drops a keyspace or a large file on a background thread, because that can take seconds.
+/// Drops a keyspace on a background thread, because that can take seconds.
 pub(crate) fn free_in_background<T: Send + 'static>(value: T) -> Option<JoinHandle<()>> {
     let builder = std::thread::Builder::new().name("pycluster-free".to_owned());
     // If the thread can't be spawned, the closure is dropped and frees the value here.

@@ -1,11 +1,14 @@
 //! Decides whether a replica receives a full sync into a second keyspace or into a file.
 
-use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use pycluster_config::format_memory;
 use pycluster_system::spare_memory::SpareMemory;
+use pycluster_system::waker::Waker;
+
+use super::SyncFile;
 
 /// Both copies together may exceed `maxmemory` by 1/32.
 const OVERSHOOT_SHIFT: u32 = 5;
@@ -22,6 +25,8 @@ pub(crate) struct SyncCapacity {
     pub directory: PathBuf,
     /// Why the previous attempt could not write its file.
     pub previous_file_error: Option<String>,
+    /// Wakes the data thread when the file has made progress.
+    pub waker: Option<Arc<Waker>>,
 }
 
 impl SyncCapacity {
@@ -30,15 +35,20 @@ impl SyncCapacity {
         self.old_bytes > NEGLIGIBLE_BYTES.max(self.limit_bytes >> OVERSHOOT_SHIFT)
     }
 
-    /// Returns the file for a snapshot that needs `new_bytes` of memory, or `None` to load the snapshot at once.
+    /// Returns the memory that the new data needs, given the size that its snapshot reports.
+    pub(super) fn estimate_bytes(&self, reported_bytes: Option<u64>) -> u64 {
+        reported_bytes.unwrap_or(self.old_bytes.max(self.limit_bytes))
+    }
+
+    /// Starts to create the file for a snapshot that needs `new_bytes` of memory. Returns `None` if the snapshot is
+    /// loaded at once.
     ///
     /// # Errors
-    /// A message if there is neither disk space nor memory for the snapshot.
-    pub(super) fn choose_file(&self, new_bytes: Option<u64>) -> Result<Option<File>, String> {
+    /// A message if there is neither a file nor memory for the snapshot.
+    pub(super) fn choose_file(&self, new_bytes: u64) -> Result<Option<SyncFile>, String> {
         if !self.has_old_data() {
             return Ok(None);
         }
-        let new_bytes = new_bytes.unwrap_or(self.old_bytes.max(self.limit_bytes));
         let spare_bytes = SpareMemory::read().spare_bytes();
         let is_within_limit = self.limit_bytes == 0
             || self.old_bytes.saturating_add(new_bytes).saturating_sub(self.limit_bytes)
@@ -47,25 +57,29 @@ impl SyncCapacity {
         if is_within_limit && new_bytes <= spare_bytes / 2 {
             return Ok(None);
         }
-        let fits_in_memory = new_bytes <= spare_bytes;
         let created = match &self.previous_file_error {
-            Some(error) if fits_in_memory => Err(io::Error::other(error.clone())),
-            _ => create_unlinked_file(&self.directory, new_bytes),
+            Some(error) if new_bytes <= spare_bytes => Err(io::Error::other(error.clone())),
+            _ => SyncFile::create(self.directory.clone(), new_bytes, self.waker.clone()),
         };
-        match created {
-            Ok(file) => Ok(Some(file)),
-            Err(error) if fits_in_memory => {
-                pycluster_system::log_lines::add(&format!(
-                    "the full sync exceeds 'maxmemory' by up to {}, because {} cannot hold its snapshot: {error}",
-                    format_memory(new_bytes),
-                    self.directory.display(),
-                ));
-                Ok(None)
-            }
-            Err(error) => {
-                Err(self.describe_shortage(&format!("{error}; about {} is needed", format_memory(new_bytes))))
-            }
+        created.map(Some).or_else(|error| self.fall_back_to_memory(new_bytes, &error).map(|()| None))
+    }
+
+    /// Checks that a snapshot fits in memory, after its file has failed with `error`.
+    ///
+    /// # Errors
+    /// A message if it does not fit.
+    pub(super) fn fall_back_to_memory(&self, new_bytes: u64, error: &io::Error) -> Result<(), String> {
+        if new_bytes > SpareMemory::read().spare_bytes() {
+            return Err(
+                self.describe_shortage(&format!("{error}; about {} is needed", format_memory(new_bytes)))
+            );
         }
+        pycluster_system::log_lines::add(&format!(
+            "the full sync exceeds 'maxmemory' by up to {}, because {} cannot hold its snapshot: {error}",
+            format_memory(new_bytes),
+            self.directory.display(),
+        ));
+        Ok(())
     }
 
     /// Returns the error message for a snapshot that has no space, for the given `cause`.
@@ -76,20 +90,4 @@ impl SyncCapacity {
             self.directory.display()
         )
     }
-}
-
-/// Creates a file without a name, so that no crash can leave it behind.
-fn create_unlinked_file(directory: &Path, needed_bytes: u64) -> io::Result<File> {
-    // The types of these constants and fields differ between platforms.
-    if i128::from(rustix::fs::statfs(directory)?.f_type) == i128::from(libc::TMPFS_MAGIC) {
-        return Err(io::Error::other("a tmpfs keeps its files in memory"));
-    }
-    let space = rustix::fs::statvfs(directory)?;
-    if space.f_bavail.saturating_mul(space.f_frsize) < needed_bytes {
-        return Err(io::Error::other("too little disk space is free"));
-    }
-    let path = directory.join(format!("temp-sync-{}.rdb", std::process::id()));
-    let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
-    fs::remove_file(path)?;
-    Ok(file)
 }

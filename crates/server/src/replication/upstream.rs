@@ -49,7 +49,7 @@ pub struct Upstream {
     pub executed_bytes: Vec<u8>,
     /// The full sync in progress.
     pub sync: Option<Box<FullSync>>,
-    /// The stream that arrived together with the end of a snapshot which is still being loaded.
+    /// The stream that arrived together with the end of a snapshot which is still being written or loaded.
     pub unapplied_bytes: Vec<u8>,
     /// Why the last full sync could not write its file.
     pub sync_file_error: Option<String>,
@@ -94,6 +94,14 @@ impl Replication {
         // The text may come from the primary, and must not break INFO's line format.
         let text = error.replace(|character: char| character.is_control(), " ");
         self.link_error = (!text.is_empty()).then_some(LinkError { text, since_us });
+    }
+
+    /// Returns whether the primary's link must not be read, because a full sync waits for its file.
+    pub fn waits_for_sync_file(&self) -> bool {
+        self.upstream
+            .as_ref()
+            .and_then(|upstream| upstream.sync.as_ref())
+            .is_some_and(|sync| sync.waits_for_disk())
     }
 
     /// Returns the database selected in the primary's stream.

@@ -188,7 +188,8 @@ impl Server {
                 return false;
             };
             if !export.has_capacity(tap, self.config.maxmemory) {
-                return false;
+                // A client that this slice has woken may wait for another value next.
+                return now_us > start_us;
             }
             more = !self.write_exported_keys(keyspace, BYTES_PER_CLOCK_CHECK);
             now_us = monotonic_us();

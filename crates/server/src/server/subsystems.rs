@@ -109,6 +109,8 @@ pub struct MemoryManagement {
     pub(crate) next_buffer_check_bytes: u64,
     /// Whether the buffers exceeded the spare memory at that measurement.
     pub(crate) is_short: bool,
+    /// The time of the latest check, if writes had to wait for a snapshot's disk then.
+    pub(crate) snapshot_queue_full_at_ms: Option<u64>,
     /// Memory usage at startup, in bytes.
     pub startup_bytes: u64,
 }

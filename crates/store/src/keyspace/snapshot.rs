@@ -71,8 +71,10 @@ pub(super) struct Snapshot {
     /// Records of other keys, held back until the partially written large value is complete.
     deferred: Section,
     pub partial: Option<PartialValue>,
-    /// Keys of large values to write next. Here and below, databases have the numbers that they had at the
-    /// start of the snapshot.
+    /// Keys of the large values that commands wait for. They are written first, and stay here until they are
+    /// complete. Here and below, databases have the numbers that they had at the start of the snapshot.
+    pub(super) awaited: VecDeque<(usize, Box<[u8]>)>,
+    /// Keys of the objects that the scan has found.
     pub(crate) large_queue: VecDeque<(usize, Box<[u8]>)>,
     /// Large values that were removed, and copies of those that were modified, before they were written.
     pub(crate) orphans: VecDeque<(usize, EntryBox)>,
@@ -196,6 +198,7 @@ impl Snapshot {
             deferred: Section { encoder: Encoder::new(encoder.format()), db: None },
             output: Section { encoder, db: None },
             partial: None,
+            awaited: VecDeque::new(),
             large_queue: VecDeque::new(),
             orphans: VecDeque::new(),
             orphans_bytes: 0,

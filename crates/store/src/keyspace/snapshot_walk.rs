@@ -93,7 +93,7 @@ impl Keyspace {
     }
 
     /// Whether a command that modifies `key` must block because the key holds a large value that is not yet
-    /// in the snapshot. If so, the value is moved to the front of the queue.
+    /// in the snapshot. If so, the value is written before those that no command waits for.
     pub fn conflicts_with_snapshot(&mut self, db: usize, key: &HashedKey<'_>) -> bool {
         let database = &self.databases[db];
         let (Some(snapshot), Some(entry)) = (&mut self.store.snapshot, database.find(key)) else {
@@ -105,12 +105,15 @@ impl Keyspace {
             return false;
         }
         let db = database.snapshot_db;
-        let is_queued = snapshot.partial.as_ref().is_some_and(|partial| partial.pointer == entry.pointer())
-            || snapshot.large_queue.iter().any(|(next_db, next)| *next_db == db && **next == *key.bytes);
-        if !is_queued {
-            snapshot.large_queue.push_front((db, key.bytes.into()));
+        if !snapshot.awaited.iter().any(|(next_db, next)| *next_db == db && **next == *key.bytes) {
+            snapshot.awaited.push_back((db, key.bytes.into()));
         }
         true
+    }
+
+    /// Whether a command waits for a large value that the snapshot has yet to write.
+    pub fn has_awaited_snapshot_value(&self) -> bool {
+        self.store.snapshot.as_ref().is_some_and(|snapshot| !snapshot.awaited.is_empty())
     }
 
     /// Writes a pending large value to the snapshot synchronously, because a script that modifies it cannot
@@ -139,6 +142,14 @@ impl Keyspace {
             }
             if snapshot.partial.is_some() {
                 self.write_large_value_slice(&mut snapshot, end - used);
+            } else if let Some((db, key)) = snapshot.awaited.pop_front() {
+                self.begin_large_value(&mut snapshot, db, &key);
+                if snapshot.partial.is_some() {
+                    snapshot.awaited.push_front((db, key));
+                } else {
+                    // The value is complete, or its key has been removed.
+                    snapshot.large_value_completed = true;
+                }
             } else if let Some((db, entry)) = snapshot.orphans.pop_front() {
                 // SAFETY: an orphan is a live entry that was removed from its table. The snapshot owns it, so
                 // nothing else can modify, move or free it.

@@ -532,3 +532,25 @@ fn one_step_of_an_export_is_bounded_by_bytes() {
         assert!(total_bytes > 40 * ELEMENT_BYTES as u64);
     }
 }
+
+#[test]
+fn write_to_a_large_value_does_not_wait_for_a_target_that_does_not_read() {
+    let mut pair = NodePair::new();
+    let mut client = pair.source.connect();
+    pair.source.run_all(&mut client, &format!("RPUSH {{moved}}large {}\n", "x".repeat(4_000)).repeat(2_000));
+    // The walk pauses at 1/64 of `maxmemory`. The value exceeds that and the output limit.
+    pair.source.run(&mut client, "CONFIG SET maxmemory 64mb");
+    let limits = &mut pair.source.core.server.config.output_limits;
+    *limits = limits.updated_from("replica 3mb 0 0").unwrap();
+    pair.begin_export();
+    let Core { keyspace, server, .. } = &mut pair.source.core;
+    assert!(!server.write_exported_keys(keyspace, 1_000));
+    client.send("RPUSH {moved}large new");
+    assert_eq!(pair.source.wait_for_output(&mut client), ":2001\r\n");
+    let state =
+        pair.run_until(|state| state.error.is_some() || state.keys_sent == 1 && state.bytes_behind == 0);
+    assert_eq!(state.error, None);
+    pair.transfer_ownership();
+    let mut target_client = pair.target.connect();
+    assert_eq!(pair.target.run(&mut target_client, "LLEN {moved}large"), ":2001\r\n");
+}

@@ -123,3 +123,49 @@ fn functions_filter_gets_a_snapshot_without_keys() {
     let (stored, computed) = checksums(&sent[..sent.len() - b"<closed>".len()]);
     assert_eq!(stored, computed);
 }
+
+#[test]
+fn writes_to_large_values_do_not_wait_for_a_replica_that_does_not_read() {
+    // Each case has a command that adds the member N, and a write.
+    let cases = [
+        ("RPUSH list N", "RPUSH list after"),
+        ("SADD set mN", "SADD set after"),
+        ("HSET hash N v", "HSET hash after v"),
+        ("ZADD zset N mN", "ZADD zset 0 after"),
+        ("XADD stream * f aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaN", "XADD stream * after v"),
+        ("JSON.ARRAPPEND json $ '\"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa\"'", "JSON.ARRAPPEND json $ '\"after\"'"),
+    ];
+    let mut host = TestServer::standalone();
+    let (mut client, mut replica) = (host.connect(), host.connect());
+    host.run(&mut client, "JSON.SET json $ []\nSETRANGE ballast 8000000 x");
+    for (add, _) in cases {
+        let (name, rest) = add.split_once(' ').unwrap();
+        let lines: Vec<_> =
+            (0..2_500).map(|n| format!("{name} {}", rest.replace('N', &n.to_string()))).collect();
+        host.run_all(&mut client, &lines.join("\n"));
+    }
+    // The old value of `ballast` fills the replica's queue before the walk has written a key.
+    host.run(&mut client, "CONFIG SET rdb-key-save-delay 1000000000 repl-diskless-sync-delay 0");
+    host.run(&mut replica, "REPLCONF capa eof rdb-only 1");
+    replica.send("SYNC");
+    while !host.core.keyspace.has_snapshot() {
+        host.wait();
+    }
+    host.run(&mut client, "DEL ballast");
+    host.run(&mut client, "CONFIG SET rdb-key-save-delay 0");
+    for (_, write) in cases {
+        let key = host.core.keyspace.hash_key(write.split(' ').nth(1).unwrap().as_bytes());
+        assert!(host.core.keyspace.database(0).find(&key).unwrap().is_large(), "{write}");
+        assert!(host.core.keyspace.has_snapshot());
+        client.send(write);
+        let reply = host.wait_for_output(&mut client);
+        assert!(!reply.is_empty() && !reply.starts_with('-'), "{write}: {reply}");
+    }
+    let mut sent = Vec::new();
+    while !sent.ends_with(b"<closed>") {
+        host.run_until_idle();
+        sent.extend(replica.received_bytes());
+    }
+    let sent = String::from_utf8_lossy(&sent);
+    assert!(sent.contains("m2499") && !sent.contains("after"));
+}

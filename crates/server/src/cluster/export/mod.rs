@@ -25,7 +25,7 @@ use pycluster_resp::slot::{SlotIndex, SlotSet};
 use pycluster_store::evict::Policy;
 use pycluster_store::keyspace::Keyspace;
 
-use crate::persistence::snapshot::Pacer;
+use crate::persistence::snapshot::{OverrunLimit, Pacer};
 
 /// The state of an outgoing slot migration.
 #[derive(Debug)]
@@ -38,6 +38,9 @@ pub struct Export {
     /// True once sending has stopped. The final state can still be queried.
     is_closed: bool,
     pub(crate) pacer: Pacer,
+    overrun_limit: OverrunLimit,
+    /// The part of the send queue that holds large values which writes have waited for.
+    overrun_bytes: u64,
     keys_total: u64,
     keys_sent: u64,
     /// The number of marks sent. A mark is a numbered progress probe that the target echoes.
@@ -84,6 +87,8 @@ impl Export {
             link: None,
             is_closed: false,
             pacer: Pacer::default(),
+            overrun_limit: OverrunLimit::default(),
+            overrun_bytes: 0,
             keys_total,
             keys_sent: 0,
             marks_sent: 0,

@@ -2,6 +2,7 @@
 
 use pycluster_config::OutputLimit;
 use pycluster_store::keyspace::{HashedKey, Keyspace};
+use pycluster_system::clock::monotonic_us;
 
 use super::{Export, ExportWalk, WalkProgress};
 use crate::replication::{Chunk, Tap, write_command};
@@ -28,7 +29,11 @@ impl Export {
         if tap.current.capacity() == 0 {
             tap.current.reserve(PIECE_BYTES);
         }
+        let (is_awaited, start_bytes) = (walk.has_awaited_value(), tap.total_bytes());
         let progress = walk.step(keyspace, tap, bytes_max);
+        if is_awaited {
+            self.overrun_bytes += tap.total_bytes() - start_bytes;
+        }
         self.keys_sent = walk.keys_sent.min(self.keys_total);
         if progress.is_complete {
             (self.walk, self.keys_sent) = (None, self.keys_total);
@@ -56,8 +61,8 @@ impl Export {
         walk.is_none_or(|walk| walk.send_key_early(keyspace, tap, db, key, is_removed, cannot_wait))
     }
 
-    /// Returns true if the send queue is short enough for the walk to continue. Otherwise the data thread is
-    /// woken when the queue has drained.
+    /// Returns true if the send queue is short enough for the walk to continue, or if a write waits for a large
+    /// value and memory is available. Otherwise the data thread is woken when the queue has drained.
     pub fn has_capacity(&mut self, tap: &mut Tap, maxmemory: u64) -> bool {
         let Some(link) = &mut self.link else { return true };
         let unsent_bytes_max = match maxmemory {
@@ -68,6 +73,11 @@ impl Export {
             tap.take().into_iter().for_each(|piece| link.send(piece));
         }
         if link.unsent_bytes() < unsent_bytes_max {
+            return true;
+        }
+        if self.walk.as_ref().is_some_and(ExportWalk::has_awaited_value)
+            && self.overrun_limit.allows(link.unsent_bytes(), monotonic_us())
+        {
             return true;
         }
         link.request_drain_wakeup();
@@ -112,8 +122,10 @@ impl Export {
             write_command(&mut mark, args.into_iter());
             link.send(Chunk::Bytes(mark));
         }
-        // Apply the output buffer limit for replicas.
-        let queued_bytes = link.unsent_bytes_except_largest();
+        // Apply the output buffer limit for replicas. If it counted a value that a write has waited for, a value
+        // above the limit could never migrate.
+        self.overrun_bytes = self.overrun_bytes.min(link.unsent_bytes());
+        let queued_bytes = link.unsent_bytes_except_largest().saturating_sub(self.overrun_bytes);
         let is_over_soft = limit.soft_bytes > 0 && queued_bytes > limit.soft_bytes;
         let since_us = is_over_soft.then(|| self.over_soft_limit_since_us.unwrap_or(now_us));
         self.over_soft_limit_since_us = since_us;

@@ -55,6 +55,8 @@ struct CurrentSlot {
     /// The databases and keys of the large values to send next. The first one may be partially sent.
     large: VecDeque<(usize, Box<[u8]>)>,
     is_first_started: bool,
+    /// True if a command has begun to wait for a large value since the last one was completed.
+    is_awaited: bool,
     /// True if a write command has touched the slot since its scan began. If the table grows, the scan may
     /// visit some keys twice.
     is_modified: bool,
@@ -70,6 +72,7 @@ impl CurrentSlot {
             sent_early: KeyTable::default(),
             large: VecDeque::new(),
             is_first_started: false,
+            is_awaited: false,
             is_modified: false,
         })
     }
@@ -113,6 +116,11 @@ impl ExportWalk {
         self.current.is_some()
     }
 
+    /// Returns true if a command waits for a large value that has not been sent completely.
+    pub(crate) fn has_awaited_value(&self) -> bool {
+        self.current.as_ref().is_some_and(|current| current.is_awaited)
+    }
+
     /// Serializes roughly `bytes_max` more bytes.
     pub(crate) fn step(&mut self, keyspace: &Keyspace, tap: &mut Tap, bytes_max: usize) -> WalkProgress {
         let end = tap.total_bytes() + bytes_max as u64;
@@ -130,12 +138,17 @@ impl ExportWalk {
             if !current.large.is_empty() {
                 let bytes_left = end.saturating_sub(tap.total_bytes());
                 unblocks_clients |= self.write_large_value(keyspace, tap, bytes_left as usize);
+            } else if std::mem::take(&mut current.is_awaited) {
+                // Another command has removed the awaited value, or has sent it at once.
+                unblocks_clients = true;
             } else if !current.cursors.is_empty() {
                 self.write_batch(keyspace, tap);
             } else {
                 self.current = None;
             }
         }
+        // The commands that must wait longer set the flag again.
+        self.current.iter_mut().for_each(|current| current.is_awaited &= !unblocks_clients);
         WalkProgress { is_complete: false, unblocks_clients }
     }
 
@@ -243,6 +256,7 @@ impl ExportWalk {
                     let insert_at = usize::from(current.is_first_started);
                     current.large.insert(insert_at, (db, key.bytes.into()));
                 }
+                current.is_awaited = true;
                 return false;
             }
             self.keys_sent += 1;

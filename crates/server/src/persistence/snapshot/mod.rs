@@ -7,6 +7,7 @@
 mod buffered;
 mod checksum;
 mod file;
+mod overrun;
 mod pacer;
 mod replicas;
 mod save;
@@ -15,6 +16,7 @@ mod spill;
 pub(crate) use buffered::BufferedSnapshot;
 pub use file::remove_stale_files;
 pub(crate) use file::{FileSettings, FileSink};
+pub(crate) use overrun::OverrunLimit;
 pub(crate) use pacer::Pacer;
 pub(crate) use replicas::{Framing, ReplicaSink};
 pub use save::SaveError;
@@ -80,10 +82,14 @@ impl RunningSnapshot {
 pub struct Snapshots {
     pub running: Option<RunningSnapshot>,
     pub disk: Disk,
-    pub(crate) pacer: Pacer,
+    /// Wakes the data thread on behalf of the threads that write files.
     pub(crate) waker: Option<Arc<Waker>>,
+    pub(crate) pacer: Pacer,
+    pub(crate) overrun_limit: OverrunLimit,
     /// Clients whose commands are blocked until a large value has been serialized.
-    waiting: Vec<ClientKey>,
+    pub(crate) waiting: Vec<ClientKey>,
+    /// When the shared links of proxies among them stop waiting, on the monotonic clock.
+    pub shared_link_deadline_us: Option<u64>,
 }
 
 impl Snapshots {
@@ -94,7 +100,9 @@ impl Snapshots {
             disk: Disk::new("pycluster-image", waker.clone()),
             waker,
             pacer: Pacer::default(),
+            overrun_limit: OverrunLimit::default(),
             waiting: Vec::new(),
+            shared_link_deadline_us: None,
         }
     }
 
@@ -115,6 +123,7 @@ impl Snapshots {
 
     /// Resumes the clients that are blocked until a large value is serialized or a key is migrated.
     pub fn release_waiters(&mut self, clients: &mut Clients) {
+        self.shared_link_deadline_us = None;
         for key in std::mem::take(&mut self.waiting) {
             if let Some(client) = clients.get_mut(key)
                 && client.session.waiting == WaitReason::Snapshot

@@ -78,6 +78,11 @@ impl ReplicaSink {
         self.connected_replicas(clients).any(|client| client.reply.queue.len() >= UNSENT_BYTES_MAX)
     }
 
+    /// Returns the bytes that are queued for the slowest replica.
+    pub(crate) fn unsent_bytes(&self, clients: &Clients) -> u64 {
+        self.connected_replicas(clients).map(|client| client.reply.queue.len() as u64).max().unwrap_or(0)
+    }
+
     /// Returns the snapshot bytes that are buffered until the length is known.
     pub fn buffered_bytes(&self) -> u64 {
         match &self.framing {

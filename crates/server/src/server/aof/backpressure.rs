@@ -11,11 +11,12 @@ use crate::server::Server;
 const SLOW_DISK_MS: u64 = 250;
 
 impl Server {
-    /// Pauses writes while the queue is full, and resumes them afterwards. Call after each batch of requests.
+    /// Pauses writes while the AOF's or a snapshot's queue is full, and resumes them afterwards. Call after each
+    /// batch of requests.
     #[inline]
     pub fn apply_aof_backpressure(&mut self, keyspace: &mut Keyspace) {
+        let is_full = self.check_snapshot_queue(keyspace) || self.persistence.aof.is_queue_full();
         let aof = &mut self.persistence.aof;
-        let is_full = aof.is_queue_full();
         aof.update_stall(is_full, !self.replication.is_replica(), self.now.monotonic_us);
         let pauses = &mut self.waiting.pauses;
         // A running script cannot wait, and its writes need lazy expiry, which a pause stops.
@@ -30,15 +31,21 @@ impl Server {
     }
 
     /// Returns whether a client's command with these flags must wait until the queue has capacity.
+    pub fn waits_for_disk(&self, flags: Flags) -> bool {
+        self.may_append(flags)
+            && self.waiting.pauses.writes.contains(WritePause::DISK)
+            && !self.replication.is_replica()
+    }
+
+    /// Returns whether a command with these flags counts as a write to the AOF.
     ///
     /// Reads that replicate a side effect (PFCOUNT's cache, a CAS token) continue, because they add at most one
     /// record per key.
-    pub fn waits_for_disk(&self, flags: Flags) -> bool {
+    pub fn may_append(&self, flags: Flags) -> bool {
         let appends_messages = self.stream.replicates_pubsub() && !self.identity.cluster;
-        let may_append = flags.contains(Flags::WRITE)
+        flags.contains(Flags::WRITE)
             || flags.contains(Flags::MAY_REPLICATE | Flags::NO_MANDATORY_KEYS)
-            || (appends_messages && flags.contains(Flags::MAY_REPLICATE | Flags::PUBSUB));
-        may_append && self.waiting.pauses.writes.contains(WritePause::DISK) && !self.replication.is_replica()
+            || (appends_messages && flags.contains(Flags::MAY_REPLICATE | Flags::PUBSUB))
     }
 
     /// Returns whether this replica must leave the primary's stream in the socket for now. The link is read

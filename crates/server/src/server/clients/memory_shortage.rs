@@ -2,9 +2,8 @@
 //!
 //! The buffers do not count towards `maxmemory`. Without this limit, they could make the kernel kill a node.
 
-use std::time::Duration;
-
 use pycluster_config::format_memory;
+use pycluster_store::keyspace::Keyspace;
 use pycluster_system::log_lines;
 use pycluster_system::spare_memory::{BUFFER_BYTES_MIN, CLOSABLE_BUFFER_BYTES_MIN, SpareMemory};
 
@@ -19,8 +18,6 @@ const GROWTH_BYTES_MIN: u64 = 1 << 20;
 const HEALTHY_REPLICA_BYTES: u64 = 8 << 20;
 /// A snapshot queues more than this for the disk only if clients change keys faster than the disk saves them.
 const HEALTHY_DISK_QUEUE_BYTES: u64 = 32 << 20;
-/// The longest wait for the disk in one check. Clients are served between two checks.
-const DISK_WAIT_MS_MAX: u32 = 90;
 
 impl Server {
     /// Calls [`Server::limit_buffers`] if the clients' buffers have grown enough since its last call.
@@ -50,21 +47,24 @@ impl Server {
         if held_bytes > limit_bytes {
             self.memory.is_short = true;
             self.disconnect_largest(held_bytes - limit_bytes, memory);
-            self.wait_for_disk();
         }
         let growth_bytes = limit_bytes.saturating_sub(held_bytes) >> GROWTH_SHIFT;
         self.memory.next_buffer_check_bytes = client_bytes + growth_bytes.max(GROWTH_BYTES_MIN);
     }
 
-    /// Backpressure: throttles clients to the rate at which a snapshot's old values are written to disk.
-    fn wait_for_disk(&mut self) {
-        for _ in 0..DISK_WAIT_MS_MAX {
-            if self.persistence.snapshots.disk.pending_bytes() <= HEALTHY_DISK_QUEUE_BYTES {
-                break;
-            }
-            self.monitoring.stats.snapshot_waits_ms += 1;
-            std::thread::sleep(Duration::from_millis(1));
+    /// Backpressure: returns whether writes must wait until more of a snapshot's old values are on disk, and
+    /// counts the duration of that wait.
+    #[inline]
+    pub(crate) fn check_snapshot_queue(&mut self, keyspace: &Keyspace) -> bool {
+        let is_full = self.memory.is_short
+            && keyspace.has_snapshot()
+            && self.persistence.snapshots.disk.pending_bytes() > HEALTHY_DISK_QUEUE_BYTES;
+        let full_at_ms = is_full.then_some(self.now.monotonic_us / 1_000);
+        if let Some(previous_ms) = std::mem::replace(&mut self.memory.snapshot_queue_full_at_ms, full_at_ms) {
+            self.monitoring.stats.snapshot_waits_ms +=
+                (self.now.monotonic_us / 1_000).saturating_sub(previous_ms);
         }
+        is_full
     }
 
     fn disconnect_largest(&mut self, excess_bytes: u64, memory: SpareMemory) {

@@ -82,6 +82,7 @@ impl Core {
                 old_bytes: self.keyspace.used_bytes().saturating_sub(server.memory.startup_bytes),
                 limit_bytes: server.config.configured_maxmemory,
                 directory: server.config.directory().to_path_buf(),
+                waker: server.persistence.snapshots.waker.clone(),
                 previous_file_error: server
                     .replication
                     .upstream

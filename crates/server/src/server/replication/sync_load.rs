@@ -3,9 +3,7 @@
 //! A snapshot in a file is loaded after the old data has been freed. The node has the snapshot's replication
 //! position from the start of that load, which needs no primary and is finished before a promotion or a final save.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -17,14 +15,14 @@ use pycluster_system::log_lines;
 use crate::clients::Session;
 use crate::persistence::snapshot::Purpose;
 use crate::replication::{
-    DataVersion, FullSync, History, LinkState, Log, ReplicationEvent, free_in_background, loaded_position,
+    DataVersion, FullSync, History, LinkState, Log, ReplicationEvent, SyncFile, free_in_background,
+    loaded_position,
 };
 use crate::server::snapshots::cancel_snapshot;
 use crate::server::{Core, Job, LoadError, LoadErrorCause, Progress};
 
-const STEP_BYTES: usize = 64 << 10;
-/// How long a step waits for the old data to be freed.
-const FREE_WAIT: Duration = Duration::from_micros(500);
+/// How long a step waits for the old data to be freed, or for the file.
+const STEP_WAIT: Duration = Duration::from_micros(500);
 
 impl Core {
     /// Replaces the keyspace with the data received in a full sync, or starts to load that data from its file.
@@ -44,7 +42,6 @@ impl Core {
             freeing: self.replace_keyspace(self.keyspace.empty_like()),
             source: Some((file, load)),
             directory: self.server.config.directory().to_path_buf(),
-            buffer: vec![0; STEP_BYTES],
             progress: Progress { total_bytes, ..Progress::default() },
         };
         self.server.persistence.loading.begin(Box::new(job), self.server.now);
@@ -116,32 +113,28 @@ impl Core {
 struct SyncLoad {
     freeing: Option<JoinHandle<()>>,
     /// The file and its parser, until the load ends.
-    source: Option<(File, FullSync)>,
+    source: Option<(SyncFile, FullSync)>,
     directory: PathBuf,
-    buffer: Vec<u8>,
     progress: Progress,
 }
 
 impl Job for SyncLoad {
     fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
         if self.freeing.as_ref().is_some_and(|thread| !thread.is_finished()) {
-            std::thread::sleep(FREE_WAIT);
+            std::thread::sleep(STEP_WAIT);
             return Ok(false);
         }
         let Some((file, sync)) = &mut self.source else { return Ok(true) };
-        let count = (self.progress.total_bytes - sync.received_bytes).min(STEP_BYTES as u64) as usize;
-        let bytes = &mut self.buffer[..count];
-        let result = file
-            .read_exact_at(bytes, sync.received_bytes)
-            .and_then(|()| sync.feed(bytes).map_err(|error| io::Error::other(error.to_string())));
+        let result = file.read(STEP_WAIT).and_then(|chunk| {
+            sync.feed(&chunk.unwrap_or_default()).map_err(|error| io::Error::other(error.to_string()))
+        });
         (self.progress.loaded_bytes, self.progress.keys_loaded) =
             (sync.received_bytes, sync.loader().counts().keys);
         if let Err(error) = result {
             let path = self.directory.join("(the snapshot of a full sync)");
             return Err(LoadError { path, cause: LoadErrorCause::Io(error) });
         }
-        let Some((file, sync)) = self.source.take_if(|(_, sync)| sync.is_done()) else { return Ok(false) };
-        free_in_background(file);
+        let Some((_, sync)) = self.source.take_if(|(_, sync)| sync.is_done()) else { return Ok(false) };
         core.install_snapshot(sync);
         Ok(true)
     }

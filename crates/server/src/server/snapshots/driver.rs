@@ -83,7 +83,7 @@ impl Core {
                     return Ok(false);
                 }
             }
-            full = is_full(&running.sink, &self.server) || self.is_delayed(running, now_us);
+            full = self.must_pause(&running.sink, now_us) || self.is_delayed(running, now_us);
             if full {
                 break;
             }
@@ -112,7 +112,23 @@ impl Core {
         self.server.persistence.snapshots.pacer.charge(now_us - start_us);
         // Entries that are about to change produce output even while the walk is paused.
         self.flush_to_sink(&mut running.sink)?;
-        Ok(!full)
+        // A client that this slice has woken may wait for another value next.
+        Ok(!full || now_us > start_us)
+    }
+
+    /// Backpressure: returns whether the walk must wait for the sink. It does not while a write waits for a large
+    /// value and memory is available.
+    fn must_pause(&mut self, sink: &Sink, now_us: u64) -> bool {
+        let (snapshots, clients) = (&mut self.server.persistence.snapshots, &self.server.clients);
+        let (is_full, queued_bytes) = match sink {
+            Sink::File(file) => (file.is_full(&snapshots.disk), snapshots.disk.pending_bytes()),
+            Sink::Replicas(replicas) => {
+                (replicas.is_full(clients), replicas.unsent_bytes(clients) + replicas.buffered_bytes())
+            }
+        };
+        is_full
+            && !(self.keyspace.has_awaited_snapshot_value()
+                && snapshots.overrun_limit.allows(queued_bytes, now_us))
     }
 
     /// Returns whether `rdb-key-save-delay` holds back the next key.
@@ -205,12 +221,5 @@ pub(super) fn abort_snapshot(keyspace: &mut Keyspace, server: &mut Server, runni
             }
         }
         Sink::Replicas(replicas) => replicas.abandon(&mut server.clients),
-    }
-}
-
-fn is_full(sink: &Sink, server: &Server) -> bool {
-    match sink {
-        Sink::File(file) => file.is_full(&server.persistence.snapshots.disk),
-        Sink::Replicas(replicas) => replicas.is_full(&server.clients),
     }
 }
