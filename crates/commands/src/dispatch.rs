@@ -1,5 +1,6 @@
 //! The command dispatcher: takes a parsed request through all checks, runs it and finishes its reply.
 
+mod disk_wait;
 mod eviction;
 mod held_keys;
 mod memcached;
@@ -56,9 +57,13 @@ pub fn run(
     prepared: &PreparedRequest,
 ) -> Outcome {
     let start = ReplyStart::of(reply);
-    if session.flags.contains(SessionFlags::REPLY_SKIP_NEXT) {
-        session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
-        session.flags.insert(SessionFlags::REPLY_SKIP);
+    if session.flags.intersects(SessionFlags::REPLY_SKIP_NEXT | SessionFlags::NO_DISK_WAIT) {
+        if session.flags.contains(SessionFlags::REPLY_SKIP_NEXT) {
+            session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
+            session.flags.insert(SessionFlags::REPLY_SKIP);
+        } else if core.server.writes_wait_for_disk() {
+            return disk_wait::run_or_refuse(core, session, reply, args, prepared);
+        }
     }
     let outcome = if prepared.has_token {
         run_with_token(core, session, reply, args, prepared)

@@ -13,6 +13,13 @@
 //! On a link, SCAN uses a cursor that any node can continue, and a replica rejects reads, so that a demoted
 //! primary of a plain port cannot serve stale data.
 //!
+//! A request that waited on a shared link would delay other clients, so the node returns it to the proxy:
+//!
+//! - A write that has waited briefly for a large value or a migrating key is rejected with [`KEY_WAIT_ERROR`]. The
+//!   proxy repeats it on a link of its own.
+//! - A request that would wait for the disk is rejected with [`DISK_WAIT_ERROR`], or answered with [`DISK_READ_REPLY`].
+//!   The proxy repeats it on a *write link*, a second shared link on which requests may wait for the disk.
+//!
 //! A *dedicated link* represents one client of a Redis port, and a *tracking link* receives the invalidations for
 //! one client of a cache port. On these links, each request has exactly one reply:
 //!
@@ -31,6 +38,14 @@ use crate::SubscriptionKind;
 pub const SHARED_BYTES_MAX: usize = 256 << 10;
 /// The reply that replaces a large reply. It does not close the link.
 pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
+/// The reply to a read that depends on the disk. It does not close the link.
+pub const DISK_READ_REPLY: &[u8] = b"?DISKREAD\r\n";
+/// The rejections of a write that would wait for the disk, and of one that waits for its key.
+pub const DISK_WAIT_ERROR: &[u8] = b"DISKWAIT its primary waits for the disk";
+pub const KEY_WAIT_ERROR: &[u8] = b"KEYWAIT its primary is serializing the key";
+/// The handshake options of a shared link whose requests must not wait for the disk, or for a key.
+pub const NO_DISK_WAIT_OPTION: &str = "no-disk-wait";
+pub const NO_KEY_WAIT_OPTION: &str = "no-key-wait";
 
 /// The name of the command that reports the shard's slots.
 pub const SLOTS_COMMAND: &[u8] = b"SHARDSLOTS";

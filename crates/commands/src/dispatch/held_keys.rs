@@ -29,7 +29,7 @@ pub(super) fn writes_held_keys(
         }
     }
     if held {
-        core.server.persistence.snapshots.add_waiter(session.key);
+        core.server.wait_for_key(session);
     }
     held
 }

@@ -27,6 +27,7 @@ impl Reactor {
         core.server.advance_subscription_moves(&mut core.keyspace);
         core.server.advance_lease_wait(&mut core.keyspace);
         core.server.release_deferred_replies();
+        core.server.reject_overdue_key_waits();
         let blocking_deadline_us = core.server.waiting.blocking.next_deadline_us();
         if blocking_deadline_us.is_some_and(|due_us| due_us <= core.server.now.monotonic_us) {
             self.handle_timeouts(core);
@@ -56,6 +57,7 @@ impl Reactor {
         self.deadline_timer.arm(core.server.waiting.deferred.next_deadline_us())?;
         self.deadline_timer.arm(core.server.replication.waits.next_deadline_us())?;
         self.deadline_timer.arm(core.server.waiting.sleepers.next_due_us())?;
+        self.deadline_timer.arm(core.server.persistence.snapshots.shared_link_deadline_us)?;
         self.deadline_timer.arm(core.server.next_lease_poll_us())?;
         self.deadline_timer.arm(core.next_expiry_us())
     }

@@ -8,7 +8,7 @@ use pycluster_system::tcp_liveness::configure_link;
 use rustix::io::Errno;
 use rustix::net::sockopt;
 
-use super::{Backend, LINK_TOKEN_BIT, Link, Pending, Pool};
+use super::{Backend, LINK_TOKEN_BIT, Link, Pending, Pool, SharedLink};
 use crate::connection::Connection;
 use crate::handoff::record::LinkRecord;
 use crate::handoff::take_unsent;
@@ -73,6 +73,7 @@ impl Backend {
                 leading_error: record.leading_error,
                 pool: Rc::clone(pool),
                 lane: record.lane,
+                shared: SharedLink::default(),
                 owner,
                 node_id: record.node_id,
                 awaits_handshake: record.awaits_handshake,

@@ -8,7 +8,8 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
 use pycluster_protocol::proxy_link::{
-    CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, SCRIPT_COMMAND, SUBSCRIBER_OPTION,
+    CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION, SCRIPT_COMMAND,
+    SUBSCRIBER_OPTION,
 };
 use pycluster_protocol::{INTERNAL_USER, proxy_token};
 use pycluster_resp::Reply;
@@ -46,6 +47,15 @@ pub(crate) enum Lane {
     Dedicated,
 }
 
+/// Which of a pool's two shared links to a node a link is (`client/write_link.rs`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum SharedLink {
+    #[default]
+    Main,
+    /// The link on which requests may wait for the node's disk.
+    Write,
+}
+
 /// An operation that has been written to a link. A default `client` means that nobody awaits the reply.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pending {
@@ -76,6 +86,8 @@ pub(crate) struct Link {
     pub(crate) leading_error: Option<Vec<u8>>,
     pub(crate) pool: Rc<Pool>,
     pub(crate) lane: Lane,
+    /// Applies only to the shared lane.
+    pub(crate) shared: SharedLink,
     /// The client that owns a link that is not shared.
     pub owner: Key,
     pub node_id: u64,
@@ -127,6 +139,13 @@ impl Link {
             }
             _ => format!("{version} private"),
         };
+        match (self.lane, self.shared) {
+            (Lane::Shared, SharedLink::Main) => {
+                options += &format!(" {NO_KEY_WAIT_OPTION} {NO_DISK_WAIT_OPTION}")
+            }
+            (Lane::Shared, SharedLink::Write) => options += &format!(" {NO_KEY_WAIT_OPTION}"),
+            _ => {}
+        }
         options += &format!(" {CLIENTS_MAX_OPTION}{}", budget::clients_max());
         if owner.and_then(|client| client.dedicated.as_ref()).is_some_and(|dedicated| dedicated.state.id == 0)
         {

@@ -7,7 +7,7 @@ mod scripts;
 mod tokens;
 
 pub(crate) use link::Lane;
-pub(crate) use link::{Link, Pending, Retirement};
+pub(crate) use link::{Link, Pending, Retirement, SharedLink};
 pub(crate) use pool::{Pool, Profile};
 pub(crate) use scripts::ScriptCache;
 pub(crate) use scripts::{Digest, parse_digest};
@@ -73,6 +73,8 @@ pub(crate) struct Backend {
     pub(crate) token_sources: Vec<TokenSource>,
     /// The IDs of the nodes that have left a link unanswered for a while.
     pub(crate) slow_nodes: Vec<u64>,
+    /// Until this time, writes use the write links, because a node has made a request wait for its disk.
+    pub(crate) write_links_until_us: u64,
     /// The clients that delay the rounds, and those that wait for a round, since this iteration.
     pub subscribers: Vec<Key>,
     pub(crate) round_waiters: Vec<RoundWaiter>,
@@ -109,6 +111,7 @@ impl Backend {
             pools: HashMap::new(),
             token_sources: Vec::new(),
             slow_nodes: Vec::new(),
+            write_links_until_us: 0,
             subscribers: Vec::new(),
             round_waiters: Vec::new(),
             has_disconnected_consumer: OnceCell::new(),
@@ -171,15 +174,20 @@ impl Backend {
         Rc::clone(self.pools.entry(profile).or_insert_with_key(create))
     }
 
-    /// Returns the pool's shared link to a node, and opens it if necessary.
+    /// Returns one of the pool's shared links to a node, and opens it if necessary.
     #[inline]
-    pub(crate) fn shared_link(&mut self, pool: &Rc<Pool>, node: usize) -> Result<Key, Errno> {
-        let key = pool.link_to(node);
+    pub(crate) fn shared_link(
+        &mut self,
+        pool: &Rc<Pool>,
+        node: usize,
+        shared: SharedLink,
+    ) -> Result<Key, Errno> {
+        let key = pool.link_to(node, shared);
         if self.links.get(key).is_some() {
             return Ok(key);
         }
-        let key = self.open_link(pool, node, Lane::Shared, None)?;
-        pool.set_link(node, key);
+        let key = self.open_link(pool, node, Lane::Shared, shared, None)?;
+        pool.set_link(node, shared, key);
         Ok(key)
     }
 
@@ -189,6 +197,7 @@ impl Backend {
         pool: &Rc<Pool>,
         node: usize,
         lane: Lane,
+        shared: SharedLink,
         owner: Option<&Client>,
     ) -> Result<Key, Errno> {
         let node = &self.routes.nodes[node];
@@ -209,6 +218,7 @@ impl Backend {
                 leading_error: None,
                 pool: Rc::clone(pool),
                 lane,
+                shared,
                 owner: owner.map_or(Key::default(), |client| client.key),
                 node_id: node.id,
                 awaits_handshake: true,
@@ -274,7 +284,7 @@ impl Backend {
             };
             match self.routes.index_of(link.node_id).filter(is_usable) {
                 None => obsolete.push(link.key),
-                Some(index) if link.lane == Lane::Shared => link.pool.set_link(index, link.key),
+                Some(index) if link.lane == Lane::Shared => link.pool.set_link(index, link.shared, link.key),
                 Some(_) => {}
             }
         }

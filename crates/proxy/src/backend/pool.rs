@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use super::SharedLink;
 use crate::table::Key;
 
 /// The state that a link has on its node.
@@ -28,7 +29,7 @@ impl Profile {
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     pub(crate) profile: Profile,
-    /// The shared link to each node, by the node's index in the routes.
+    /// The two shared links to each node, in the order of the nodes in the routes.
     pub links: RefCell<Vec<Key>>,
     /// The user that the nodes have assigned to the links.
     pub user: RefCell<Option<Vec<u8>>>,
@@ -42,14 +43,19 @@ pub(crate) struct Pool {
 
 impl Pool {
     #[inline]
-    pub(crate) fn link_to(&self, node: usize) -> Key {
-        self.links.borrow().get(node).copied().unwrap_or_default()
+    pub(crate) fn link_to(&self, node: usize, shared: SharedLink) -> Key {
+        self.links.borrow().get(link_index(node, shared)).copied().unwrap_or_default()
     }
 
-    pub(crate) fn set_link(&self, node: usize, link: Key) {
-        let mut links = self.links.borrow_mut();
-        let length = links.len().max(node + 1);
+    pub(crate) fn set_link(&self, node: usize, shared: SharedLink, link: Key) {
+        let (mut links, index) = (self.links.borrow_mut(), link_index(node, shared));
+        let length = links.len().max(index + 1);
         links.resize(length, Key::default());
-        links[node] = link;
+        links[index] = link;
     }
+}
+
+#[inline]
+fn link_index(node: usize, shared: SharedLink) -> usize {
+    2 * node + usize::from(shared == SharedLink::Write)
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use pycluster_protocol::error_code;
-use pycluster_protocol::proxy_link::{LARGE_REPLY, SHARED_BYTES_MAX, is_transient};
+use pycluster_protocol::proxy_link::{
+    DISK_READ_REPLY, DISK_WAIT_ERROR, KEY_WAIT_ERROR, LARGE_REPLY, SHARED_BYTES_MAX, is_transient,
+};
 use pycluster_resp::frames::{error_text, is_null};
 use pycluster_resp::{Reply, parse_i64};
 
@@ -11,7 +13,7 @@ use super::Client;
 use super::operation::{Blocking, Encoding, Kind, Role, State, StoredReply};
 use crate::backend::{Backend, Lane};
 
-/// How long a client uses private links after a large reply.
+/// How long a client uses private links after a large reply, or after a write has waited for its key.
 const ISOLATION_US: u64 = 1_000_000;
 
 const RECORD_LOST_ERROR: &[u8] =
@@ -83,6 +85,10 @@ impl Client {
             b"ASK" => {
                 operation.details_mut().ask =
                     words.nth(1).and_then(|endpoint| backend.routes.redirect_target(endpoint))
+            }
+            _ if code == error_code(DISK_WAIT_ERROR) => self.move_to_write_link(backend, index),
+            _ if code == error_code(KEY_WAIT_ERROR) => {
+                self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US
             }
             _ if is_transient(code) => {}
             _ => return self.complete_with_error(index, error),
@@ -160,6 +166,8 @@ impl Client {
         }
         if reply == LARGE_REPLY {
             self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
+        } else if reply == DISK_READ_REPLY {
+            self.move_to_write_link(backend, index);
         } else if is_shortened && is_null(reply) && is_drained {
             // The command has consumed nothing. A null reply would claim that its timeout has passed.
             self.batch.complete(index, b"");
@@ -189,7 +197,7 @@ impl Client {
             self.fail(backend, index, &String::from_utf8_lossy(error), may_have_run);
             return true;
         }
-        operation.state = State::Waiting;
+        self.batch.operations[index].state = State::Waiting;
         self.schedule.has_failures = true;
         true
     }

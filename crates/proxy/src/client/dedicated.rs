@@ -13,7 +13,7 @@ use super::operation::{Encoding, Operation, State};
 use super::schedule::Schedule;
 use super::session_state::{SessionState, name_of};
 use super::{Access, Client};
-use crate::backend::{Backend, Lane, parse_digest};
+use crate::backend::{Backend, Lane, SharedLink, parse_digest};
 use crate::redis::Forecast;
 use crate::routes::{Destination, Route};
 use crate::table::Key;
@@ -101,7 +101,7 @@ impl Client {
 
     #[cold]
     fn open_dedicated_link(&mut self, backend: &mut Backend, node: usize) -> Result<Key, Errno> {
-        let key = backend.open_link(&self.pool, node, Lane::Dedicated, Some(self))?;
+        let key = backend.open_link(&self.pool, node, Lane::Dedicated, SharedLink::default(), Some(self))?;
         self.state_mut().links = vec![key];
         let tolerates_gap = self.state_mut().tolerates_gap;
         let (address, now_us) = (self.peer_address(), backend.now_us());

@@ -16,6 +16,7 @@ mod session_state;
 mod state;
 mod streaming;
 mod tracking;
+mod write_link;
 
 pub(crate) use batch::Batch;
 pub(crate) use buffers::{BufferUsage, UNLIMITED_OUTPUT_BYTES};

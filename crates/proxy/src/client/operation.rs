@@ -132,6 +132,8 @@ pub(crate) struct Details {
     pub(crate) is_rerouted: bool,
     /// The attempt in flight only checks that the node serves a new link, and does not contain the command.
     pub(crate) is_probe: bool,
+    /// A node has reported that the operation depends on its disk.
+    pub(crate) needs_disk: bool,
     /// The reason why the latest attempt failed.
     pub failure: String,
 }

@@ -47,6 +47,8 @@ pub(crate) struct Schedule {
     /// The routing epoch and the lane of the operations in flight.
     epoch: u64,
     pub(super) lane: Lane,
+    /// The nodes to which the operations in flight have used the write link, as a mask (`write_link.rs`).
+    pub(super) write_link_nodes: u64,
     /// The union of the scope masks of the reads in flight.
     read_mask: u64,
     /// The operations in flight are all PUBLISH commands or, on a dedicated link, have followed one.
@@ -245,9 +247,10 @@ impl Client {
         if has_details && self.abort_unwatched_transaction(backend, index, node) {
             return true;
         }
+        let Some(shared) = self.choose_shared_link(backend, index, node, lane) else { return false };
         let pool = self.batch.operations[index].details.as_ref().and_then(|details| details.pool.as_ref());
         let opened = match lane {
-            Lane::Shared => backend.shared_link(pool.unwrap_or(&self.pool), node),
+            Lane::Shared => backend.shared_link(pool.unwrap_or(&self.pool), node, shared),
             Lane::Dedicated => {
                 self.batch.operations[index].lane = lane;
                 self.dedicated_link(backend, node)

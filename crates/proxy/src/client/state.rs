@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::Client;
 use super::tracking::{HeldInvalidations, Tracking};
-use crate::backend::{Backend, Lane, Pool, Profile, TokenSource};
+use crate::backend::{Backend, Lane, Pool, Profile, SharedLink, TokenSource};
 use crate::budget::Claim;
 use crate::redis::{Subscriptions, Transaction, Watch};
 use crate::table::Key;
@@ -130,7 +130,7 @@ impl Client {
             return Ok(*key);
         }
         let claim = self.claim_link(backend)?;
-        let key = backend.open_link(&pool, node, lane, Some(self))?;
+        let key = backend.open_link(&pool, node, lane, SharedLink::default(), Some(self))?;
         if let Some(link) = backend.links.get_mut(key) {
             link.connection.claim = claim;
         }

@@ -9,7 +9,7 @@ use pycluster_system::tcp_liveness::{is_stalled, reset_on_close};
 use super::links::LinkFailure;
 use super::{Worker, enqueue};
 use crate::acceptor::TICK_US;
-use crate::backend::{Lane, Link};
+use crate::backend::{Lane, Link, SharedLink};
 use crate::ledger::LARGE_BUFFERS_BYTES;
 use crate::routes::{Destination, Route};
 use crate::shared::{Purpose, lock};
@@ -216,7 +216,7 @@ impl Worker {
                 && let Destination::Node(node) = backend.resolve(Route::Any)
             {
                 // If the node cannot be reached, the next tick tries again.
-                let _ = backend.shared_link(&pool, node);
+                let _ = backend.shared_link(&pool, node, SharedLink::Main);
             }
             backend.pools.insert(pool.profile.clone(), pool);
         }

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use pycluster_protocol::proxy_link::{
-    DEPARTURE_NOTICE, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX, is_transient,
+    DEPARTURE_NOTICE, DISK_READ_REPLY, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX, is_transient,
 };
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
@@ -179,7 +179,7 @@ impl Worker {
         }
         let unexpected = || LinkFailure::Lost("its primary sent an unexpected reply".to_owned());
         let pending = link.pending.front_mut().ok_or_else(unexpected)?;
-        if frame[0] == HALT_BYTE && frame != LARGE_REPLY {
+        if frame[0] == HALT_BYTE && frame != LARGE_REPLY && frame != DISK_READ_REPLY {
             let (pending, error) = (*pending, frame[1..].trim_ascii_end());
             link.pending.pop_front();
             if self.clients.get(pending.client).is_some() {

@@ -127,6 +127,10 @@ bitflags! {
         const DEPARTING = 1 << 55;
         /// ONCE RETRIED: the next token may have been executed, so its script publishes nothing.
         const RETRIED_TOKEN = 1 << 58;
+        /// The proxy's shared link refuses a request that would wait for the disk.
+        const NO_DISK_WAIT = 1 << 46;
+        /// The proxy's shared link refuses a write that keeps waiting for its key.
+        const NO_KEY_WAIT = 1 << 47;
 
         /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;

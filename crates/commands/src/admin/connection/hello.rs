@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 
-use pycluster_protocol::proxy_link::{CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, SUBSCRIBER_OPTION};
+use pycluster_protocol::proxy_link::{
+    CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION, SUBSCRIBER_OPTION,
+};
 use pycluster_protocol::{Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, validate_name};
 use pycluster_resp::{Protocol, parse_i64};
 use pycluster_server::clients::{Admission, SessionFlags};
@@ -170,6 +172,8 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
     call.session.lib_name = b"pycluster-proxy".to_vec();
     call.session.flags.remove(SessionFlags::CLOSE_AFTER_REPLY);
     call.session.flags.insert(SessionFlags::PROXY_LINK);
+    call.session.flags.set(SessionFlags::NO_DISK_WAIT, has_option(NO_DISK_WAIT_OPTION));
+    call.session.flags.set(SessionFlags::NO_KEY_WAIT, has_option(NO_KEY_WAIT_OPTION));
     for option in options.split(|byte| *byte == b' ') {
         match option {
             b"resp3" => call.reply.protocol = Protocol::Resp3,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pycluster_protocol::proxy_link::SHARED_BYTES_MAX;
 use pycluster_protocol::proxy_token;
-use pycluster_server::clients::SessionFlags;
+use pycluster_server::clients::{SessionFlags, WaitReason, WritePause};
 
 use crate::testing::Node;
 
@@ -121,4 +121,30 @@ fn scan_returns_each_key_once_and_restarts_a_slot_for_a_foreign_cursor() {
     assert!(cursors.len() > 20 && cursors.iter().all(|cursor| *cursor < 1 << 53));
     let within_slot = *cursors.iter().rfind(|cursor| **cursor >= 1 << 30).unwrap();
     assert_eq!(scan(within_slot ^ 1 << 40).1, scan(within_slot % (1 << 14)).1);
+}
+
+#[test]
+fn request_that_would_wait_for_the_disk_is_refused() {
+    const REJECTION: &str = "?DISKWAIT its primary waits for the disk\r\n";
+    for (request, reply) in [
+        ("GET k", "$1\r\nv\r\n"),
+        ("MEMCACHED text gat 0 k", "?DISKREAD\r\n"),
+        ("SET k w", REJECTION),
+        ("PUBLISH c m", ":0\r\n"),
+        ("ONCE session 0 0 MEMCACHED text incr k 1", REJECTION),
+    ] {
+        let mut node = linked_node();
+        node.run("SET k v");
+        node.session.flags.insert(SessionFlags::NO_DISK_WAIT);
+        node.core.server.waiting.pauses.pause_writes(WritePause::DISK, &mut node.core.keyspace);
+        assert_eq!(node.run(request), reply, "{request}");
+        assert_eq!((is_closed(&node), node.session.waiting), (reply == REJECTION, WaitReason::No));
+    }
+}
+
+#[test]
+fn link_without_the_handshake_option_waits_for_the_disk() {
+    let mut node = linked_node();
+    node.core.server.waiting.pauses.pause_writes(WritePause::DISK, &mut node.core.keyspace);
+    assert_eq!((&node.run("SET k v")[..], node.session.waiting), ("", WaitReason::Pause));
 }

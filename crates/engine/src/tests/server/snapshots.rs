@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use pycluster_server::clients::SessionFlags;
 use pycluster_server::persistence::snapshot::{Purpose, Snapshots, remove_stale_files};
 
 use crate::testing::{TestClient, TestServer};
@@ -115,6 +116,20 @@ fn write_to_a_large_value_being_saved_blocks_only_the_writer() {
     let last = b"\x87element\x08\xff";
     assert!(!directory.read_dump().windows(3).any(|window| window == b"new"));
     assert!(directory.read_dump().len() > last.len());
+}
+
+#[test]
+fn shared_link_rejects_a_write_that_keeps_waiting_for_a_large_value() {
+    let directory = Directory::new();
+    let (mut host, mut link) = server_in_directory(&directory.0);
+    host.run_all(&mut link, &large_list_commands());
+    host.run(&mut link, "CONFIG SET rdb-key-save-delay 1000000000");
+    host.run(&mut link, "BGSAVE");
+    host.core.server.clients.others_mut().for_each(|it| it.session.flags.insert(SessionFlags::NO_KEY_WAIT));
+    link.send("RPUSH large new\nSET later value");
+    assert!(host.wait_for_output(&mut link).starts_with("?KEYWAIT "));
+    let mut other = host.connect();
+    assert_eq!(host.run(&mut other, "LLEN large\nEXISTS later"), ":100000\r\n:0\r\n");
 }
 
 #[test]

@@ -146,7 +146,11 @@ impl Cluster {
         let index = dice.below(self.nodes.len());
         let (until_us, node) = (now_us + dice.delay_us(), &mut self.nodes[index]);
         let shard = node.shard;
-        match dice.below(6) {
+        match dice.below(8) {
+            6 | 7 => {
+                (node.fault, node.faulty_until_us) =
+                    (dice.pick(&[Fault::StalledDisk, Fault::HeldKeys]), until_us)
+            }
             5 => {
                 (node.links, node.faulty_until_us) = (Vec::new(), until_us);
                 node.fault = dice.pick(&[Fault::Full, Fault::LosesReplies]);

@@ -6,7 +6,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
 use pycluster_protocol::proxy_link::{
-    CLIENT_COMMAND, DISCONNECTED_REPLY, LARGE_REPLY, PUSH_PREFIX, SHARED_BYTES_MAX,
+    CLIENT_COMMAND, DISCONNECTED_REPLY, DISK_READ_REPLY, LARGE_REPLY, NO_DISK_WAIT_OPTION,
+    NO_KEY_WAIT_OPTION, PUSH_PREFIX, SHARED_BYTES_MAX,
 };
 use pycluster_resp::frames::{FrameScanner, bulk_strings};
 use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
@@ -26,6 +27,10 @@ pub(super) enum Fault {
     LosesReplies,
     /// The node redirects the requests that have keys to this address with ASK.
     Asks(SocketAddr),
+    /// Writes, and the reads of keys with the hash tag 0, wait for the disk.
+    StalledDisk,
+    /// The writes to keys with the hash tag 0 wait for a snapshot.
+    HeldKeys,
 }
 
 /// The state of the link's node.
@@ -49,6 +54,12 @@ impl Context<'_> {
 
 type Command = Vec<Vec<u8>>;
 
+/// What happens to a request that depends on a stalled disk or a held key.
+enum Wait {
+    Postponed,
+    Refused(Vec<u8>),
+}
+
 pub(super) struct NodeLink {
     peer: Peer,
     pub stalled_until_us: u64,
@@ -57,6 +68,8 @@ pub(super) struct NodeLink {
     has_handshake: bool,
     is_shared: bool,
     is_dedicated: bool,
+    refuses_disk_waits: bool,
+    refuses_key_waits: bool,
     protocol: Protocol,
     database: usize,
     transaction: Option<Vec<Command>>,
@@ -75,6 +88,8 @@ impl NodeLink {
             has_handshake: false,
             is_shared: false,
             is_dedicated: false,
+            refuses_disk_waits: false,
+            refuses_key_waits: false,
             protocol: Protocol::Resp2,
             database: 0,
             transaction: None,
@@ -102,7 +117,14 @@ impl NodeLink {
                 self.is_halted = self.peer.has_eof;
                 break;
             }
-            self.serve(node, &command);
+            match self.wait_for(node, &command) {
+                None => self.serve(node, &command),
+                Some(Wait::Postponed) => {
+                    self.is_halted = self.peer.has_eof;
+                    break;
+                }
+                Some(Wait::Refused(reply)) => self.peer.output.extend(reply),
+            }
             (start, budget) = (start + length, budget - 1);
         }
         if node.fault == Some(Fault::LosesReplies) && start == input.len() {
@@ -125,6 +147,26 @@ impl NodeLink {
         }
         self.blocked_until_us.take_if(|until_us| node.now_us >= *until_us);
         self.blocked_until_us.is_some()
+    }
+
+    fn wait_for(&mut self, node: &Context<'_>, command: &Command) -> Option<Wait> {
+        let is_write = command[0] == b"ONCE" && command.len() > 4;
+        let has_slow_key = keys_of(command).iter().any(|key| key.starts_with(b"{0}"));
+        let is_slow_read = has_slow_key && !is_write && self.transaction.is_none();
+        match node.fault? {
+            Fault::StalledDisk if is_write && self.refuses_disk_waits => {
+                Some(Wait::Refused(self.halt("DISKWAIT injected")))
+            }
+            Fault::StalledDisk if is_slow_read && self.refuses_disk_waits => {
+                Some(Wait::Refused(DISK_READ_REPLY.to_vec()))
+            }
+            Fault::StalledDisk if is_write || is_slow_read => Some(Wait::Postponed),
+            Fault::HeldKeys if is_write && has_slow_key && self.refuses_key_waits => {
+                Some(Wait::Refused(self.halt("KEYWAIT injected")))
+            }
+            Fault::HeldKeys if is_write && has_slow_key => Some(Wait::Postponed),
+            _ => None,
+        }
     }
 
     fn serve(&mut self, node: &mut Context<'_>, command: &Command) {
@@ -207,6 +249,8 @@ impl NodeLink {
         let options = String::from_utf8_lossy(&command[6]);
         (self.has_handshake, self.is_shared, [self.database]) =
             (true, options.contains("shared"), numbers(&command[5]));
+        self.refuses_disk_waits = options.contains(NO_DISK_WAIT_OPTION);
+        self.refuses_key_waits = options.contains(NO_KEY_WAIT_OPTION);
         self.protocol = if options.contains("resp3") { Protocol::Resp3 } else { Protocol::Resp2 };
         b"$7\r\ndefault\r\n".to_vec()
     }

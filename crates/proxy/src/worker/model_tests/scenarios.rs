@@ -46,6 +46,12 @@ impl Scenario {
         scenario
     }
 
+    /// Continues with another client, and returns the previous one.
+    fn switch_client(&mut self, client: UnixStream) -> UnixStream {
+        client.set_nonblocking(true).unwrap();
+        std::mem::replace(&mut self.client, client)
+    }
+
     /// Sends requests, and returns the bytes that arrive within `steps_count` steps.
     fn exchange(&mut self, requests: &str, steps_count: usize) -> String {
         self.client.write_all(requests.as_bytes()).unwrap();
@@ -142,4 +148,32 @@ fn first_login_gets_one_error_while_the_primary_is_unavailable() {
     let received = scenario.exchange("AUTH password\r\nGET {1}:1:2:0\r\n", TIMEOUT_STEPS);
     assert!(received.starts_with("-CLUSTERDOWN") && received.lines().count() == 1, "{received}");
     assert!(scenario.is_closed);
+}
+
+#[test]
+fn request_that_waits_for_the_disk_does_not_delay_the_reads_of_other_clients() {
+    for (request, reply) in
+        [("GETSET {1}:2:3:0 v\r\n", "$6\r\n3:0:0:\r\n"), ("GET {0}:2:3:0\r\n", "$6\r\n3:0:0:\r\n")]
+    {
+        let mut scenario = Scenario::new(1, Fault::StalledDisk);
+        let reader = scenario.switch_client(scenario.port.connect());
+        assert_eq!(scenario.exchange(request, FEW_STEPS), "");
+        let waiter = scenario.switch_client(reader);
+        assert_eq!(scenario.exchange("GET {1}:1:4:0\r\n", FEW_STEPS), "$6\r\n4:0:0:\r\n");
+        scenario.switch_client(waiter);
+        scenario.cluster.set_fault(0, Fault::StalledDisk, 0);
+        assert_eq!(scenario.exchange("", FEW_STEPS), reply);
+    }
+}
+
+#[test]
+fn write_that_waits_for_its_key_does_not_delay_the_writes_of_other_clients() {
+    let mut scenario = Scenario::new(1, Fault::HeldKeys);
+    let other = scenario.switch_client(scenario.port.connect());
+    assert_eq!(scenario.exchange("GETSET {0}:2:3:0 v\r\nGET {0}:2:4:0\r\n", FEW_STEPS), "");
+    let waiter = scenario.switch_client(other);
+    assert_eq!(scenario.exchange("GETSET {1}:1:5:0 v\r\n", FEW_STEPS), "$6\r\n5:0:0:\r\n");
+    scenario.switch_client(waiter);
+    scenario.cluster.set_fault(0, Fault::HeldKeys, 0);
+    assert_eq!(scenario.exchange("", FEW_STEPS), "$6\r\n3:0:0:\r\n$6\r\n4:0:3:\r\n");
 }

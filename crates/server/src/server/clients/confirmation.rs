@@ -11,7 +11,7 @@ use pycluster_resp::Args;
 use pycluster_resp::memcached_binary::RequestId;
 use pycluster_resp::slot::{SlotIndex, key_slot};
 
-use crate::clients::{DeferredReply, Durability, ReleaseCondition, Session, UnconfirmedWrites};
+use crate::clients::{DeferredReply, Durability, ReleaseCondition, Session, UnconfirmedWrites, WritePause};
 use crate::replication::{ChangeOffsets, UNASSIGNED_OFFSET};
 use crate::server::Server;
 
@@ -96,6 +96,18 @@ impl Server {
     /// Returns whether the replies to a client's writes wait for replicas or for an fsync.
     pub fn defers_write_replies(&self, session: &Session) -> bool {
         !self.durability_of(session).is_none()
+    }
+
+    /// Returns whether a write would wait for the disk, before it runs or before its reply.
+    #[inline]
+    pub fn writes_wait_for_disk(&self) -> bool {
+        self.waiting.pauses.writes.contains(WritePause::DISK) || self.persistence.aof.defers_replies()
+    }
+
+    /// Returns whether the reply to the request that has just run would be deferred until an fsync.
+    pub fn awaits_fsync(&self, session: &Session) -> bool {
+        self.persistence.aof.defers_replies()
+            && session.revealed_offset.min(self.stream.log.end()) > self.persistence.aof.durable_offset()
     }
 
     /// Records which data a command has changed, and which changes its reply reveals. Call only if

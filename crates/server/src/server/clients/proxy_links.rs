@@ -1,9 +1,13 @@
-//! The links that serve the clients of a Redis port; see `pycluster_protocol::proxy_link`.
+//! The links that serve the clients of a proxy; see `pycluster_protocol::proxy_link`.
 
-use pycluster_protocol::proxy_link::SHARING_LEASE_US;
+use pycluster_protocol::proxy_link::{KEY_WAIT_ERROR, SHARING_LEASE_US};
+use pycluster_resp::HALT_BYTE;
 
-use crate::clients::{Admission, Session, SessionFlags};
+use crate::clients::{Admission, Session, SessionFlags, WaitReason};
 use crate::server::Server;
+
+/// How long a shared link may wait for a key. Most values are serialized sooner than the link is reconnected.
+const SHARED_KEY_WAIT_US: u64 = 5_000;
 
 impl Server {
     /// Makes a link the dedicated link of a new client, or of the existing client `id`. Returns false if this
@@ -51,6 +55,36 @@ impl Server {
     pub fn end_sharing_leases(&mut self) {
         self.clients.dedicated.unshared_until_us = self.now.monotonic_us + SHARING_LEASE_US;
         self.close_hidden_links();
+    }
+
+    /// Registers a client whose write waits for a large value or a migrating key.
+    pub fn wait_for_key(&mut self, session: &Session) {
+        let snapshots = &mut self.persistence.snapshots;
+        snapshots.add_waiter(session.key);
+        if session.flags.contains(SessionFlags::NO_KEY_WAIT) {
+            snapshots.shared_link_deadline_us.get_or_insert(self.now.monotonic_us + SHARED_KEY_WAIT_US);
+        }
+    }
+
+    /// Rejects the writes that have kept shared links waiting for a key. The proxy repeats each on its client's own link.
+    #[inline]
+    pub fn reject_overdue_key_waits(&mut self) {
+        let (snapshots, now_us) = (&mut self.persistence.snapshots, self.now.monotonic_us);
+        if snapshots.shared_link_deadline_us.take_if(|deadline_us| *deadline_us <= now_us).is_none() {
+            return;
+        }
+        for key in &snapshots.waiting {
+            if let Some(client) = self.clients.get_mut(*key)
+                && client.session.flags.contains(SessionFlags::NO_KEY_WAIT)
+                && client.session.waiting == WaitReason::Snapshot
+            {
+                client.session.waiting = WaitReason::No;
+                client.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY | SessionFlags::INTERRUPTED);
+                client.drop_input();
+                client.reply.raw(&[&[HALT_BYTE], KEY_WAIT_ERROR, b"\r\n"].concat());
+                self.clients.schedule_processing(*key);
+            }
+        }
     }
 
     /// Closes the link that a client's proxy has abandoned, if it is still open. Returns whether the client may
