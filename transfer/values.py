@@ -14,6 +14,8 @@ ELEMENTS_MAX = 100
 """The approximate number of elements compared per collection, which bounds the cost of large collections."""
 COLLECTION_BYTES_MAX = 1024 * 1024
 """Fewer elements are compared if they would exceed this size."""
+LOOKUP_BYTES_MAX = 256 * 1024
+"""The total size of the names that are looked up on the other side, which may have a lower request limit."""
 STRING_BYTES_MAX = 64 * 1024
 JSON_BYTES_MAX = 256 * 1024
 """A JSON document that uses more memory than this is compared only by its number of top-level members."""
@@ -38,7 +40,7 @@ class ValueSample:
         ttl_ms: The remaining TTL, or negative if the key does not expire.
         size: The length of the value, or None if ``part`` is the complete value.
         part: The sampled elements. For a hash, a dict by field.
-        count: The approximate number of elements that the sample requests.
+        count: The approximate number of elements that the sample requests. With 0, it has only `size`.
     """
 
     kind: str
@@ -112,6 +114,8 @@ class _Sampler:
 
     def matching_command(self, key: bytes, reference: ValueSample) -> Command:
         """Return the command that samples the same elements as `reference` on the other side."""
+        if not reference.count:
+            return (self.length_command, key)
         if not self.read_all_command or not reference.part:
             return self.sample_command(key, reference.count)
         return (
@@ -223,12 +227,27 @@ def _parse_sample(reference: ValueSample, replies: Iterator[Any]) -> ValueSample
         return ValueSample("different type", ttl_ms)
     if sampler is _TYPE_ONLY_SAMPLER:
         return ValueSample(decode(found), ttl_ms)
+    if not reference.count:
+        return ValueSample(reference.kind, ttl_ms, size, count=0)
     if sampler.read_all_command and not reference.part:
         cursor, found = found
-        size = None if int(cursor) == 0 else size
+        if int(cursor) != 0:
+            part = _limit_names(sampler.normalize(found))
+            return ValueSample(reference.kind, ttl_ms, size, part or None, len(part))
+        size = None
     elif sampler.read_all_command and reference.size is not None:
         return ValueSample(reference.kind, ttl_ms, size, dict(zip(reference.part, found, strict=True)))
     return ValueSample(reference.kind, ttl_ms, size, sampler.normalize(found), reference.count)
+
+
+def _limit_names(elements: dict[bytes, Any]) -> dict[bytes, Any]:
+    """Return the elements whose names fit in one lookup."""
+    kept, free_bytes = {}, LOOKUP_BYTES_MAX
+    for name, value in elements.items():
+        if len(name) <= free_bytes:
+            kept[name] = value
+            free_bytes -= len(name)
+    return kept
 
 
 async def execute_pipeline(

@@ -36,7 +36,7 @@ WRITES: list[tuple[Any, ...]] = [
     ("SETBIT", "{k}bits", 16 * MIB, 1),
     ("RPUSH", "{k}list", BLOCK, *NUMBERS),
     ("PEXPIREAT", "{k}list", FAR_FUTURE_MS),
-    ("SADD", "{k}set", BLOCK, b"small"),
+    ("SADD", "{k}set", BLOCK, BLOCK[1:], BLOCK[2:]),
     ("ZADD", "{k}zset", *(each for member in NUMBERS for each in (1, member))),
     ("HSET", "{k}hash", "large", BLOCK, "small", 1),
     ("HPEXPIREAT", "{k}hash", FAR_FUTURE_MS, "FIELDS", 1, "large"),
