@@ -100,7 +100,8 @@ def test_keys_in_many_databases_are_restored(tmp_path: Path) -> None:
             client.set("database", database)
         command_line.succeed("backup", backup)
         client.flushall()
-        command_line.succeed("restore", backup, "--to", cluster.plain_url)
+        [port] = command_line.config.plain_ports
+        command_line.succeed("restore", backup, f"--only={port}", "--to", cluster.plain_url)
         for database in databases:
             client.select(database)
             assert client.get("database") == b"%d" % database

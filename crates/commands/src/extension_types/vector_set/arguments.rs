@@ -24,7 +24,7 @@ fn vector_error(call: &Call<'_>, index: usize) -> CommandError {
         && if call.is_keyword(index, "FP32") {
             call.args.get(index + 1).len() > DIMENSIONS_MAX * size_of::<f32>()
         } else {
-            parse_in_range(call.args.get(index + 1), DIMENSIONS_MAX + 1, usize::MAX).is_some()
+            parse_in_range(call.args.get(index + 1), DIMENSIONS_MAX + 1, call.args.len()).is_some()
         };
     if is_too_long {
         CommandError::new(format!(
