@@ -13,6 +13,9 @@ _DEFAULT_USER_RULES = frozenset({"on", "nopass", "~*", "&*", "+@all", "sanitize-
 """The rules that an unmodified default user can have in any Redis or Valkey version."""
 _INVALID_RULE = "pycluster-dry-run"
 
+USER_NAMES_SHOWN_MAX = 100
+"""The operator reviews these names before a restore, so a warning shows more than other lists do."""
+
 
 def functions_to_restore(
     client: Cluster[bytes], functions: Mapping[str, str], *, replace: bool
@@ -79,14 +82,21 @@ def describe_user_changes(restored: Sequence[str], existing: Sequence[str]) -> l
     if created := [name for name in names if name not in known]:
         changes.append(
             "the restore creates these users with their passwords, even if they were deleted after the "
-            f"backup: {', '.join(created)}"
+            f"backup: {_list_names(created)}"
         )
     if replaced := [name for name in names if name in known]:
         changes.append(
             "the restore resets the passwords and rules of these users to the backup's: "
-            f"{', '.join(replaced)}"
+            f"{_list_names(replaced)}"
         )
     return changes
+
+
+def _list_names(names: Sequence[str]) -> str:
+    omitted_count = len(names) - USER_NAMES_SHOWN_MAX
+    return ", ".join(names[:USER_NAMES_SHOWN_MAX]) + (
+        f" and {omitted_count} more" if omitted_count > 0 else ""
+    )
 
 
 def users_with_new_passwords(restored: Sequence[str], existing: Sequence[str]) -> list[str]:

@@ -8,7 +8,7 @@ from pycluster.cluster.map.changes import ChangeRejectedError
 from pycluster.cluster.map.setting_changes import COMPACTING_RELEASE, ChangeSettings, CommitSettings
 from pycluster.cluster.map.setting_limits import Usage, limit_problem
 from pycluster.runtime.lifecycle.release import VERSION, is_outdated
-from pycluster.runtime.user_lines import DEFAULT_USER, USERS
+from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS
 from pycluster.supervisor.configuration.users import lines_by_name
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -32,6 +32,12 @@ def check_user_size(before: Mapping[str, str], after: Mapping[str, str]) -> None
 
 def check_restored_users(directory: ClusterDirectory, given: Mapping[str, str]) -> None:
     """Raise `InputError` if the cluster map cannot hold these entries of a backup's users."""
+    # A single host registers the users of its options only when the map gets its first user.
+    config = directory.load_config()
+    own = {*lines_by_name(config.settings if config else {})}
+    restored = {name.removeprefix(USER_SETTING_PREFIX) for name in given}
+    if problem := limit_problem(*(Usage(len(each - {DEFAULT_USER}), 0) for each in (own, own | restored))):
+        raise InputError(problem)
     cluster_map, versions = load_cluster_map(directory), query_versions(directory)
     reported = versions.hosts if versions else {}
     is_upgraded = {
