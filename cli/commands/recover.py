@@ -35,6 +35,7 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map, load_pers
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.duties.backup_retention import keep_newest_backup
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
@@ -99,11 +100,17 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
     if gaps or emptied:
         # Print this before the first change: a repeated `recover` cannot identify the recreated shards.
         lines.append(f"afterwards, fill only the lost data from a backup with `{restore}`")
+        lines.append(
+            "BACKUP must be from before the loss. Later backups lack the data and displace earlier ones, so "
+            "copy it first, unless it is the newest scheduled backup of this host"
+        )
     for line in lines:
         click.echo(escape_line(line), err=True)
     if not yes:
         _confirm(has_hosts=bool(lost), has_quorum=has_quorum, gaps=gaps)
     ignore_hangup()
+    if gaps or emptied:
+        _keep_newest_backup(directory, config)
     if has_quorum:
         _remove_hosts(directory, lost, loss)
     else:
@@ -232,6 +239,19 @@ def _confirm(*, has_hosts: bool, has_quorum: bool, gaps: KeyspaceGaps) -> None:
         click.confirm(f"Are these hosts {question}?", abort=True, err=True)
     if gaps:
         click.confirm(f"Give up the data of {gaps}?", abort=True, err=True)
+
+
+def _keep_newest_backup(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    try:
+        kept = keep_newest_backup(directory.path, config.cluster_id)
+    except (InputError, OSError) as exc:
+        # The backup folder may have been on the lost host, which must not prevent the recovery.
+        click.echo(escape_line(f"warning: cannot exempt the newest backup from rotation: {exc}"), err=True)
+        return
+    if kept:
+        click.echo(
+            escape_line(f"the newest backup is now {kept}, and is not rotated; delete it when you are done")
+        )
 
 
 def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, restore: str) -> None:

@@ -238,6 +238,8 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
         click.echo(line)
     for warning in (*dict.fromkeys(backup.warnings), *run.warnings):
         click.echo(f"warning: {warning}", err=True)
+    if plan.lost and not (plan.dry_run or run.counts.restored):
+        click.echo("warning: no key was missing; check that the backup is from before the loss", err=True)
     if run.failure_reason:
         raise SupervisorError(run.failure_reason)
 

@@ -16,6 +16,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.duties.backup_retention import keep_newest_backup
 from pycluster.supervisor.duties.backup_schedule import Schedule, backup_name, last_backup_error, list_backups
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.backup_series import backup_series, other_series_warnings, record_directory
@@ -98,6 +99,17 @@ async def test_copied_directory_and_its_original_rotate_only_their_own_backups(
     harness.directory = original
     await harness.run(3_700)
     assert {*harness.names} & (of_copy | of_original) == of_copy
+
+
+async def test_backup_from_before_a_recovery_outlives_rotation(
+    harness: BackupHarness, autojump_clock: MockClock
+) -> None:
+    assert keep_newest_backup(harness.directory, CLUSTER) is None
+    await harness.run(3_700)
+    newest = harness.names[-1]
+    assert keep_newest_backup(harness.directory, CLUSTER) == harness.folder / f"{newest}-before-recover"
+    await harness.run(4 * 3_600)
+    assert (harness.names[0], len(harness.names)) == (f"{newest}-before-recover", 3)
 
 
 async def test_missed_backup_runs_once_after_a_supervisor_restart(
