@@ -9,6 +9,7 @@ from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.limit_recorder import LimitRecorder
 from pycluster.cluster.controller.migration import Migration
 from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
+from pycluster.cluster.controller.quorum_probe import QuorumProbe
 from pycluster.cluster.controller.replica_balancer import ReplicaBalancer
 from pycluster.cluster.controller.replica_move import ReplicaMove
 from pycluster.cluster.controller.shard_controller import ShardController
@@ -46,6 +47,7 @@ class Controller:
         self._cluster_map: ClusterMap | None = None
         self._replica_balancer = ReplicaBalancer()
         self._migrations = MigrationScheduler()
+        self._quorum = QuorumProbe()
         self.incarnations = IncarnationTable()
 
     def handle_cluster_map(self, cluster_map: ClusterMap) -> None:
@@ -152,6 +154,9 @@ class Controller:
         if self._cluster_map is None:
             return [], []
         due = {shard_id for shard_id, wake_ms in self._wake_ms.items() if wake_ms <= now_ms}
+        is_probe_committed = self._quorum.observe(self._cluster_map.version, now_ms=now_ms)
+        if is_probe_committed:
+            due |= {shard_id for shard_id, each in self._shard_controllers.items() if each.switchover}
         changes: list[Change] = list(self._update_addresses(self._cluster_map))
         changes += self._update_zones(self._cluster_map)
         changes += self._limits.reconcile(self._cluster_map, self.incarnations, now_ms=now_ms)
@@ -162,7 +167,7 @@ class Controller:
                 continue
             shard_controller = self._shard_controllers[shard_id]
             shard_changes, shard_directives = shard_controller.reconcile(
-                shard, self._cluster_map, self.incarnations, self._rules, now_ms=now_ms
+                shard, self._cluster_map, self.incarnations, self._rules, self._quorum, now_ms=now_ms
             )
             if shard_controller.wake_ms is None:
                 self._wake_ms.pop(shard_id, None)
@@ -170,11 +175,11 @@ class Controller:
                 self._wake_ms[shard_id] = shard_controller.wake_ms
             changes += shard_changes
             directives += shard_directives
-        has_changes = bool(self._dirty_shards or due)
+        has_changes = bool(self._dirty_shards or due or is_probe_committed)
         self._dirty_shards.clear()
         if has_changes or _is_due(self._migrations.next_deadline_ms(), now_ms):
             moves, exports = self._migrations.reconcile(
-                self._cluster_map, self.incarnations, self._is_stable, now_ms=now_ms
+                self._cluster_map, self.incarnations, self._is_stable, self._quorum, now_ms=now_ms
             )
             changes += moves
             directives += exports
@@ -190,7 +195,7 @@ class Controller:
             )
             if reassignment is not None:
                 self.begin_replica_move(reassignment.node_id, reassignment.shard_id, now_ms=now_ms)
-        return changes, directives
+        return [*changes, *self._quorum.take_changes()], directives
 
     def next_deadline_ms(self) -> int | None:
         """Return when :meth:`reconcile` must next be called, or None if no timer is pending."""

@@ -9,6 +9,7 @@ failed import is removed from the map, the target discards the data that it has 
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.quorum_probe import SLOW_QUORUM_ERROR, QuorumProbe
 from pycluster.cluster.controller.readiness import awaited_backfill
 from pycluster.cluster.map.changes import Change, apply_changes
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
@@ -119,6 +120,7 @@ class Migration:
         self,
         cluster_map: ClusterMap,
         incarnations: IncarnationTable,
+        quorum: QuorumProbe,
         *,
         is_stable: bool,
         has_replica: bool,
@@ -129,6 +131,7 @@ class Migration:
         Args:
             cluster_map: The latest committed cluster map.
             incarnations: The reported state of all incarnations.
+            quorum: Confirms that the voters can commit, before the cutover pauses writes.
             is_stable: Neither shard has a failover or switchover in progress.
             has_replica: The target has an in-sync replica, or cannot get one. Otherwise the cutover waits:
                 the source deletes its keys afterwards, which would leave the data in a single process.
@@ -183,7 +186,7 @@ class Migration:
             if is_stable and not has_replica:
                 self._last_problem = NO_TARGET_REPLICA_ERROR
             return self._advance_import(
-                slot_import, cluster_map, incarnations, is_ready=is_ready, now_ms=now_ms
+                slot_import, cluster_map, incarnations, quorum, is_ready=is_ready, now_ms=now_ms
             )
         self.report = self._keys_sent_ms = self._paused_ms = None
         if now_ms < self._not_before_ms:
@@ -212,6 +215,7 @@ class Migration:
         slot_import: SlotImport,
         cluster_map: ClusterMap,
         incarnations: IncarnationTable,
+        quorum: QuorumProbe,
         *,
         is_ready: bool,
         now_ms: int,
@@ -253,6 +257,11 @@ class Migration:
             is_due = is_paused or (self._is_ready_for_cutover(report, now_ms) and is_ready)
             if not is_due or now_ms < self._not_before_ms:
                 return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
+            if not (is_paused or quorum.confirm()):
+                self._last_problem = SLOW_QUORUM_ERROR
+                return MigrationStep(wake_ms=now_ms + RESEND_INTERVAL_MS)
+            if self._last_problem == SLOW_QUORUM_ERROR:
+                self._last_problem = ""
             self._paused_ms = now_ms
         if now_ms >= self._paused_ms + PAUSE_TIMEOUT_MS:
             self._paused_ms, self._not_before_ms = None, now_ms + (PAUSE_TIMEOUT_MS << self._pauses)

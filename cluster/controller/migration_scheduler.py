@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.migration import RESEND_INTERVAL_MS, Migration
+from pycluster.cluster.controller.quorum_probe import QuorumProbe
 from pycluster.cluster.controller.replica_balancer import ORPHAN_TIMEOUT_MS, has_replicas
 from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import ClusterMap
@@ -47,6 +48,7 @@ class MigrationScheduler:
         cluster_map: ClusterMap,
         incarnations: IncarnationTable,
         is_stable: Callable[[ShardId], bool],
+        quorum: QuorumProbe,
         *,
         now_ms: int,
     ) -> tuple[list[Change], list[ExportDirective]]:
@@ -56,6 +58,7 @@ class MigrationScheduler:
             cluster_map: The latest committed cluster map.
             incarnations: The reported state of all incarnations.
             is_stable: Returns whether a shard has a primary and no failover or switchover in progress.
+            quorum: Confirms that the voters can commit, before a cutover pauses writes.
             now_ms: The monotonic time.
         """
         actions: list[Change | ExportDirective] = []
@@ -70,7 +73,7 @@ class MigrationScheduler:
             is_ready = is_stable(migration.source) and is_stable(migration.target)
             has_replica = self._has_replica(cluster_map, migration.target, now_ms)
             progress = migration.decide(
-                cluster_map, incarnations, is_stable=is_ready, has_replica=has_replica, now_ms=now_ms
+                cluster_map, incarnations, quorum, is_stable=is_ready, has_replica=has_replica, now_ms=now_ms
             )
             if migration.is_done:
                 deadlines.append(now_ms)

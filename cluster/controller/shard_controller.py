@@ -9,6 +9,7 @@ from pycluster.cluster.controller.in_sync_set import InSyncSetTracker, with_zone
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.leftover_data import persistence_history
 from pycluster.cluster.controller.partition_failover import PartitionFailover
+from pycluster.cluster.controller.quorum_probe import QuorumProbe
 from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, ReplicaMove
 from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS, Switchover, SwitchoverOutcome
 from pycluster.cluster.controller.write_errors import WriteErrorMonitor
@@ -101,6 +102,7 @@ class ShardController:
         cluster_map: ClusterMap,
         incarnations: IncarnationTable,
         rules: FailoverRules,
+        quorum: QuorumProbe,
         *,
         now_ms: int,
     ) -> tuple[list[Change], tuple[NodeDirective, ...]]:
@@ -128,7 +130,7 @@ class ShardController:
             if self.switchover is None and self.partition.started_at_ms(shard) is None:
                 probes = self.partition.evaluate_probes(shard, members, incarnations, rules, now_ms=now_ms)
             decision = self._reconcile_with_primary(
-                shard, primary, cluster_map, incarnations, rules, changes, now_ms
+                shard, primary, cluster_map, incarnations, rules, quorum, changes, now_ms
             )
         self._record_wait(shard, cluster_map, incarnations, rules, decision, now_ms)
         if (promotion := decision.change) is not None:
@@ -251,6 +253,7 @@ class ShardController:
         cluster_map: ClusterMap,
         incarnations: IncarnationTable,
         rules: FailoverRules,
+        quorum: QuorumProbe,
         changes: list[Change],
         now_ms: int,
     ) -> Decision:
@@ -266,7 +269,7 @@ class ShardController:
             # Writes are failing, which is worse than searches that fail until a backfill has ended.
             switchover.needs_indexes, switchover.avoids_slow_disks = False, True
         if self.switchover is not None:
-            return self.switchover.decide(shard, members, incarnations, now_ms=now_ms)
+            return self.switchover.decide(shard, members, incarnations, quorum, now_ms=now_ms)
         if _has_fenced_nodes(shard, cluster_map, incarnations):
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.

@@ -13,8 +13,9 @@ from collections.abc import Sequence
 import attrs
 
 from pycluster.cluster.controller.failover import Decision
-from pycluster.cluster.controller.failover_waits import PAUSE_WAIT
+from pycluster.cluster.controller.failover_waits import COMMIT_WAIT, PAUSE_WAIT
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.quorum_probe import SLOW_QUORUM_ERROR, QuorumProbe
 from pycluster.cluster.controller.readiness import is_disk_too_slow, promotion_obstacle
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
@@ -28,6 +29,8 @@ SWITCHOVER_TIMEOUT_MS = 5_000
 promoted.
 """
 
+PROBE_TIMEOUT_MS = 30_000
+"""How long a switchover waits for its `QuorumProbe`. The primary keeps serving meanwhile."""
 
 CANDIDATE_WAIT_MS = 1_000
 """How long to wait for a member of the in-sync set to be up to date again, for example after a failover."""
@@ -49,6 +52,7 @@ class SwitchoverOutcome(enum.Enum):
     OUTDATED_SETTINGS = Obstacle.OUTDATED_SETTINGS.value
     REFUSES_WRITES = Obstacle.REFUSES_WRITES.value
     SLOW_DISK = "the replica's disk is slow"
+    SLOW_QUORUM = SLOW_QUORUM_ERROR
     REPLICA_DIFFERS = "the replica's data differs from the primary's; try again after its full sync"
     TIMED_OUT = "no replica caught up in time"
     PRIMARY_DOWN = "the primary is down"
@@ -82,12 +86,14 @@ class Switchover:
     """The replicas that were up to date at the start. They are remembered because a fenced replica stops
     replicating and would no longer qualify.
     """
+    _probe_started_ms: int | None = attrs.field(default=None, init=False)
 
     def decide(
         self,
         shard: ShardRecord,
         members: Sequence[MemberRecord],
         incarnations: IncarnationTable,
+        quorum: QuorumProbe,
         *,
         now_ms: int,
     ) -> Decision:
@@ -109,6 +115,11 @@ class Switchover:
                 for report in incarnations.up_to_date_replicas(shard, members)
                 if report.data is not None and self._is_promotable(report)
             ]
+            if not is_paused and self._best_prepared(up_to_date, primary_report):
+                if not quorum.confirm():
+                    return self._wait_for_probe(now_ms)
+                if self._probe_started_ms is not None:
+                    self.deadline_ms = now_ms + SWITCHOVER_TIMEOUT_MS
             candidate_deadline_ms = self.deadline_ms - SWITCHOVER_TIMEOUT_MS + CANDIDATE_WAIT_MS
             if (
                 not self._best_prepared(up_to_date, primary_report)
@@ -161,6 +172,15 @@ class Switchover:
             if report.data is not None and report.data.fence_version != shard.entry_version
         )
         return Decision(directives=directives, wake_ms=self.deadline_ms, waits_for="a replica to catch up")
+
+    def _wait_for_probe(self, now_ms: int) -> Decision:
+        if self._probe_started_ms is None:
+            self._probe_started_ms = now_ms
+        deadline_ms = self._probe_started_ms + PROBE_TIMEOUT_MS
+        if now_ms < deadline_ms:
+            return Decision(wake_ms=deadline_ms, waits_for=COMMIT_WAIT)
+        self.outcome = SwitchoverOutcome.SLOW_QUORUM
+        return Decision()
 
     def _best_prepared(
         self, replicas: list[IncarnationReport], primary: IncarnationReport

@@ -45,18 +45,19 @@ def apply_changes(
 ) -> tuple[ClusterMap, list[tuple[Change, str]]]:
     """Apply a batch of changes. Return the next map version and the rejected changes with their reasons.
 
-    If nothing changes, the same map object is returned. The exception is the version after a change of
-    voters, which is always created because it ends the joint quorum with the previous voters.
+    If nothing changes, the same map object is returned. The exceptions are a `ProbeQuorum`, and the version
+    after a change of voters, which ends the joint quorum with the previous voters.
     """
     draft = attrs.evolve(cluster_map, version=cluster_map.version + 1, previous_voters=cluster_map.voters)
     first, rejected = draft, []
+    needs_version = cluster_map.previous_voters != cluster_map.voters
     for change in changes:
+        needs_version |= isinstance(change, ProbeQuorum)
         try:
             draft = change.apply(draft)
         except ChangeRejectedError as exc:
             rejected.append((change, str(exc)))
-    is_settled = cluster_map.previous_voters == cluster_map.voters
-    return (cluster_map if draft == first and is_settled else draft), rejected
+    return (draft if needs_version or draft != first else cluster_map), rejected
 
 
 @attrs.frozen
@@ -241,6 +242,14 @@ class ChangeVoter:
 @attrs.frozen
 class LeaveJointQuorum:
     """A no-op that forces the version after a change of voters, which ends the joint quorum."""
+
+    def apply(self, draft: ClusterMap) -> ClusterMap:
+        return draft
+
+
+@attrs.frozen
+class ProbeQuorum:
+    """A no-op that forces a version, whose commit shows that a quorum can write to its disks."""
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         return draft

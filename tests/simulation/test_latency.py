@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import attrs
 import pytest
+from simulation.exports import written_slots_in
 from simulation.faults import LATENCY_FAULTS
 from simulation.latency_faults import Throttle
 from simulation.runs import Plan, check_healed, run_plan
@@ -11,6 +12,7 @@ from simulation.scenario_helpers import (
     all_replicas_in_sync,
     coordinator_of,
     is_served,
+    newest_cluster_map,
     primary_of,
     request_switchover,
     start_cluster,
@@ -20,8 +22,11 @@ from simulation.world import NODE_TIMEOUT_MS
 from support.tiers import RUN_ALL, SEED
 
 from pycluster.cluster.controller.delays import delayed_nodes
+from pycluster.cluster.controller.switchover import PROBE_TIMEOUT_MS, SwitchoverOutcome
+from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.placement.execution import start_step
 from pycluster.cluster.placement.steps import Promote
+from pycluster.cluster.slots import compress_to_ranges
 
 STALL_MS = 1e9
 SEEDS = range(SEED, SEED + (6 if RUN_ALL else 1))
@@ -96,11 +101,50 @@ def test_switchover_succeeds_although_its_commit_takes_longer_than_its_timeout()
     switchover = coordinator.core.begin_switchover(shard_id, None, now_ms=coordinator.now_ms)
     assert switchover is not None
     coordinator.run_core()
-    wait(world, lambda: switchover.outcome is not None, 8_000, "the request", step_ms=100)
+    # The probe, the voters' save of its commit, and the promotion each take one write.
+    wait(world, lambda: switchover.outcome is not None, 22_000, "the request", step_ms=100)
     assert switchover.outcome is not None
     assert switchover.outcome.value == "done"
     world.advance(100)
     assert world.primary(shard_id) not in (None, old)
+
+
+@pytest.mark.parametrize("hosts", [1, 3])
+def test_switchover_does_not_pause_the_primary_while_a_quorum_cannot_commit(hosts):
+    world = settled_cluster(hosts=hosts, shards=1, has_persistence=False, pace=30)
+    world.advance(NODE_TIMEOUT_MS)
+    shard_id = world.cluster_map.shards[0].shard_id
+    primary, coordinator = primary_of(world, shard_id), coordinator_of(world)
+    for host in world.hosts.values():
+        host.disk_ms = STALL_MS
+    assert coordinator.core is not None
+    switchover = coordinator.core.begin_switchover(shard_id, None, now_ms=coordinator.now_ms)
+    assert switchover is not None
+    coordinator.run_core()
+    world.advance(PROBE_TIMEOUT_MS + 100)
+    assert world.primary(shard_id) is primary
+    # A simulated replica on another host may fall behind first.
+    assert switchover.outcome in (SwitchoverOutcome.SLOW_QUORUM, SwitchoverOutcome.NO_REPLICA)
+
+
+def test_migration_does_not_pause_its_slots_while_a_quorum_cannot_commit():
+    world = settled_cluster(hosts=1, shards=3, has_persistence=False, pace=10)
+    source, target, *_ = (each for each in newest_cluster_map(world).shards if each.slots)
+    coordinator = coordinator_of(world)
+    primary, slots = primary_of(world, source.shard_id), [min(written_slots_in(source.slots))]
+    assert coordinator.core is not None
+    transfer = Transfer(source=source.shard_id, target=target.shard_id, slots=compress_to_ranges(slots))
+    migration = coordinator.core.begin_migration(transfer, now_ms=coordinator.now_ms)
+    assert migration is not None
+    # The disk stalls after the import has been committed, and before the keys have been sent.
+    primary.is_stopped = True
+    coordinator.run_core()
+    world.advance(500)
+    assert newest_cluster_map(world).shards_by_id[target.shard_id].imports
+    coordinator.disk_ms, primary.is_stopped = 5_000, False
+    world.advance(4_000)
+    assert not primary.paused_slots
+    wait(world, lambda: migration.has_succeeded, 10_000, "the disk resumed", step_ms=100)
 
 
 def test_cache_is_served_while_all_disks_stall_with_a_pending_commit():

@@ -5,6 +5,7 @@ import pytest
 from unit.cluster.plans import ALL_RUN_IDS, HOST_ID, incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.quorum_probe import QuorumProbe
 from pycluster.cluster.controller.switchover import (
     CANDIDATE_WAIT_MS,
     SWITCHOVER_TIMEOUT_MS,
@@ -36,7 +37,9 @@ class NewCoordinator:
         self.switchover = Switchover(old_primary=PRIMARY, target=None, deadline_ms=SWITCHOVER_TIMEOUT_MS)
 
     def decide(self, now_ms):
-        decision = self.switchover.decide(self.shard, self.members, self.incarnations, now_ms=now_ms)
+        decision = self.switchover.decide(
+            self.shard, self.members, self.incarnations, QuorumProbe(), now_ms=now_ms
+        )
         return self.switchover.outcome, decision.directives
 
 
@@ -93,8 +96,8 @@ def test_switchover_prefers_a_remote_replica_to_one_that_has_caught_up_on_the_sa
         },
     )
     report(REMOTE_HOST, 1, {replicas[1]: following})
-    assert switchover.decide(shard, members, incarnations, now_ms=0).change is None
+    assert switchover.decide(shard, members, incarnations, QuorumProbe(), now_ms=0).change is None
     report(REMOTE_HOST, 2, {replicas[1]: caught_up})
-    change = switchover.decide(shard, members, incarnations, now_ms=1).change
+    change = switchover.decide(shard, members, incarnations, QuorumProbe(), now_ms=1).change
     assert change is not None
     assert (change.incarnation, change.in_sync_set) == (replicas[1], (PRIMARY, REPLICA))

@@ -6,7 +6,8 @@ from unit.cluster.plans import HOST_ID, incarnation_of, planned_cluster_map
 
 from pycluster.cluster.controller.controller import Controller
 from pycluster.cluster.controller.write_errors import SWITCHOVER_COOLDOWN_MS, WRITE_ERROR_GRACE_MS
-from pycluster.cluster.map.cluster_map import ClusterMap
+from pycluster.cluster.map.changes import ProbeQuorum, apply_changes
+from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation
 from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
 from pycluster.cluster.rules import FailoverRules
@@ -45,8 +46,17 @@ def starts_switchover(
     controller.handle_report(
         HOST_ID, HostReport(seq=seq, incarnations=reports, exited=(), ack_replicas=0, fsync_always=False)
     )
-    _changes, directives = controller.reconcile(now_ms=now_ms)
-    return any(isinstance(directive, NodeDirective) and directive.pause_version for directive in directives)
+    return bool(paused_nodes(controller, now_ms=now_ms))
+
+
+def paused_nodes(controller: Controller, *, now_ms: int) -> list[Incarnation]:
+    """Reconcile, committing a probe at once. Return the nodes that are directed to pause."""
+    changes, directives = controller.reconcile(now_ms=now_ms)
+    if ProbeQuorum() in changes:
+        assert controller._cluster_map is not None
+        controller.handle_cluster_map(apply_changes(controller._cluster_map, [ProbeQuorum()])[0])
+        _changes, directives = controller.reconcile(now_ms=now_ms)
+    return [each.incarnation for each in directives if isinstance(each, NodeDirective) and each.pause_version]
 
 
 @pytest.fixture
@@ -59,12 +69,7 @@ def controller() -> Controller:
 def test_write_error_switchover_waits_for_replica_error_reports(controller):
     assert not starts_switchover(controller, 1, now_ms=0, primary=WRITE_ERROR, replica="")
     assert controller.next_deadline_ms() == WRITE_ERROR_GRACE_MS
-    _changes, directives = controller.reconcile(now_ms=WRITE_ERROR_GRACE_MS)
-    assert [
-        directive.incarnation
-        for directive in directives
-        if isinstance(directive, NodeDirective) and directive.pause_version
-    ] == [incarnation_of(0)]
+    assert paused_nodes(controller, now_ms=WRITE_ERROR_GRACE_MS) == [incarnation_of(0)]
 
 
 @pytest.mark.parametrize(
