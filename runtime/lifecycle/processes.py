@@ -19,6 +19,8 @@ _START_TICKS_FIELD = 19
 _EPOLL_WAITS = (b"ep_poll", b"do_epoll_wait")
 _POLL_WAITS = (*_EPOLL_WAITS, b"do_poll", b"do_sys_poll", b"poll_schedule_timeout")
 """The kernel functions in which a thread waits for file descriptors. They depend on the kernel's build."""
+_FILE_SERVER_WAITS = (b"request_wait_answer", b"fuse_", b"__fuse_", b"nfs", b"rpc_wait", b"wait_for_response")
+"""The kernel functions in which a thread waits for a FUSE, NFS or SMB server, which it may do in state S."""
 
 
 def _has_pidfds() -> bool:
@@ -85,10 +87,8 @@ class ProcessIdentity:
         return state not in (b"", b"Z", b"X", b"T", b"t") and start_ticks == self.start_ticks
 
     def is_in_disk_wait(self) -> bool:
-        """Return whether the process is in uninterruptible sleep (state D), typically waiting for disk
-        I/O.
-        """
-        return _state_and_start_ticks(self.pid)[0] == b"D"
+        """Return whether the main thread waits for a disk or a file server."""
+        return _is_in_disk_wait(self.pid)
 
     def sched_times_ms(self) -> tuple[int, int]:
         """Return the main thread's CPU time and run-queue wait time in milliseconds.
@@ -102,12 +102,12 @@ class ProcessIdentity:
         return int(ran_ns) // 1_000_000, int(waited_ns) // 1_000_000
 
     def has_thread_in_disk_wait(self) -> bool:
-        """Return whether any thread is in uninterruptible sleep."""
+        """Return whether any thread waits for a disk or a file server."""
         try:
             threads = [each.name for each in Path(f"/proc/{self.pid}/task").iterdir()]
         except (FileNotFoundError, ProcessLookupError):
             return False
-        return any(_stat_fields(f"{self.pid}/task/{thread}")[:1] == [b"D"] for thread in threads)
+        return any(_is_in_disk_wait(f"{self.pid}/task/{thread}") for thread in threads)
 
     def is_idle(self) -> bool:
         """Return whether the main thread waits in epoll, and all other threads in epoll or poll.
@@ -196,6 +196,17 @@ class ProcessIdentity:
                 return True
         except ProcessLookupError:
             pass
+        return False
+
+
+def _is_in_disk_wait(task: int | str) -> bool:
+    """Return whether a task is in uninterruptible sleep (state D), or sleeps until a file server replies."""
+    state = _stat_fields(task)[:1]
+    if state != [b"S"]:
+        return state == [b"D"]
+    try:
+        return _read_proc_file(f"{task}/wchan").startswith(_FILE_SERVER_WAITS)
+    except PermissionError:
         return False
 
 
