@@ -1,6 +1,7 @@
 """Supervises a helper process (relay, metrics, proxy or follower) for as long as it is configured."""
 
 import logging
+import signal
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from functools import partial
@@ -90,6 +91,12 @@ class HelperManager(ABC):
         self._is_stopping = True
         if self.identity is not None:
             await self._terminate(self.identity)
+
+    def kill(self) -> None:
+        """Kill the process and do not restart it."""
+        self._is_stopping = True
+        if self.identity is not None:
+            self.identity.send_signal(signal.SIGKILL)
 
     def _current_request(self) -> dict[str, Any] | None:
         return self._fork_request(self._config) if self._config else None

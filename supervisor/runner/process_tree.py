@@ -263,11 +263,11 @@ class ProcessTree:
     def kill(self) -> None:
         """Kill all remaining processes while `stop` is waiting for them."""
         self._is_killed = True
-        children = (self.bus, *self.nodes)
-        helpers = (helper.identity for helper in self._helpers)
-        for identity in (*helpers, *(each.identity for each in children)):
-            if identity is not None:
-                identity.send_signal(signal.SIGKILL)
+        for helper in self._helpers:
+            helper.kill()
+        for child in (self.bus, *self.nodes):
+            if child.identity is not None:
+                child.identity.send_signal(signal.SIGKILL)
 
     async def _stop_helpers(self) -> None:
         async with trio.open_nursery() as tasks:

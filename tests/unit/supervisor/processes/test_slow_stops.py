@@ -5,9 +5,11 @@ import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import cast
+from unittest.mock import AsyncMock, Mock
 
 import attrs
 import pytest
+import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -16,6 +18,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NoAnswerError
 from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.processes.metrics import MetricsManager
 from pycluster.supervisor.processes.shutdown import host, nodes
 
 CONFIG = UpOptions(nodes=1, replicas=0).new_config()
@@ -111,3 +114,12 @@ def test_down_waits_for_a_supervisor_whose_disk_has_stalled(
     assert host.stop_cluster(ClusterDirectory(tmp_path), CONFIG) == []
     assert (supervisor.killed_s, attempts) == (None, [])
     assert f"the disk of {tmp_path} is slow or has stalled" in capsys.readouterr().err
+
+
+def test_helper_is_not_restarted_after_a_second_signal(tmp_path: Path) -> None:
+    forker = Mock(fork=AsyncMock(side_effect=AssertionError("restarted")))
+    helper = MetricsManager(ClusterDirectory(tmp_path), forker)
+    helper.apply_config(attrs.evolve(CONFIG, metrics_port=9121))
+    helper.kill()
+    trio.run(helper.run)
+    assert not forker.fork.called
