@@ -35,8 +35,8 @@ from pycluster.supervisor.monitoring.connections import control
 @click.option(
     "--force",
     is_flag=True,
-    help="Do not save first: data that is on no replica and not on disk is lost. Waits up to a "
-    "minute for a full sync in progress.",
+    help="Do not save first, and kill the node if it does not exit: data that is on no replica and not on "
+    "disk is lost. Waits up to a minute for a full sync in progress.",
 )
 @click.option(
     "--resync",

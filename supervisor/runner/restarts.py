@@ -3,12 +3,14 @@
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 
 import trio
 
 from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import NodePlan
+from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.monitoring.backfills import ProgressNotes, check_progress, query_status
 from pycluster.supervisor.monitoring.convergence import has_quorum
@@ -19,6 +21,7 @@ from pycluster.supervisor.monitoring.report.redundancy import (
 )
 from pycluster.supervisor.processes.process import SAVING_TIMEOUT_MS
 from pycluster.supervisor.runner.children import Child
+from pycluster.supervisor.runner.disk_probe import is_stalled
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.rolling_restart.nodes import next_to_restart
 from pycluster.supervisor.runner.rolling_restart.replacement import collect_cluster_state
@@ -40,6 +43,10 @@ soon.
 """
 QUORUM_TIMEOUT_S = 30
 """How long a step of a rolling restart waits for a quorum that was lost since the previous step."""
+DISK_TIMEOUT_S, FORCED_DISK_TIMEOUT_S = 60, 5
+"""How long a restart waits for a stalled disk while the node keeps serving."""
+STALLED_KILL_TIMEOUT_S = 60
+"""How long a forced restart on a stalled disk waits for the new process. The old one is killed sooner."""
 POLL_INTERVAL_S = 0.2
 
 
@@ -63,8 +70,10 @@ class NodeRestarter:
             InputError: there is no such node.
             StartError: the node keeps serving because it cannot save data that no other node has or because
                 a replica lacks a setting or has stopped building its search indexes, a required quorum is
-                missing, or the node does not come back.
+                missing, the disk has stalled, or the node does not come back.
         """
+        # Outside the lock, so that a forced restart does not queue behind a wait for the disk.
+        stalled = await self._check_disks(self._tree.config.find_node(name), is_forced=is_forced)
         async with self._lock:
             node = self._tree.config.find_node(name)
             child = self._child_of(node)
@@ -75,8 +84,12 @@ class NodeRestarter:
                 await self._check_quorum(node)
             # The node may have to save its data and then load it again.
             timeout_s, process = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000, child.identity
-            with trio.move_on_after(timeout_s) as scope:
+            with trio.move_on_after(STALLED_KILL_TIMEOUT_S if stalled else timeout_s) as scope:
                 await self._tree.restart(child, is_forced=is_forced)
+            if scope.cancelled_caught and stalled:
+                raise StartError(
+                    f"{node.name} was stopped, and restarts once the disk of {stalled} completes writes again"
+                )
             if scope.cancelled_caught and process is not None and process.is_alive():
                 raise StartError(
                     f"{node.name} is still saving or waiting for its disk after {timeout_s} s, and restarts "
@@ -109,6 +122,33 @@ class NodeRestarter:
             if node.plan and node.plan.node_id == plan.node_id:
                 return node
         raise InputError(f"node {plan.name} is being removed from the cluster")
+
+    async def _check_disks(self, node: NodePlan, *, is_forced: bool) -> Path | None:
+        """Wait for the disks that a restart needs. Return the stalled folder that a forced restart ignores.
+
+        Raises:
+            StartError: a disk has stalled, so stopping the node would make its data unavailable.
+        """
+        directory = self._tree.directory
+        for folder in (directory.path, directory.node_directory(node)):
+            if not await is_stalled(folder, timeout_s=FORCED_DISK_TIMEOUT_S if is_forced else DISK_TIMEOUT_S):
+                continue
+            problem = f"{node.name} was not restarted, because the disk of {folder} has stalled"
+            if not is_forced:
+                raise StartError(f"{problem}; restore the disk, and repeat the command")
+            is_stopping = self._child_of(node).restart_requested
+            if folder == directory.path and not is_stopping and await self._is_needed_for_quorum():
+                raise StartError(
+                    f"{problem}. Without that disk, no replica can take over and no node can start; restore "
+                    "the disk, and repeat the command"
+                )
+            return folder
+        return None
+
+    async def _is_needed_for_quorum(self) -> bool:
+        """Return whether no cluster map can be committed without this host's disk."""
+        state = await trio.to_thread.run_sync(load_persistent_state, self._tree.directory)
+        return not state.committed_map.has_quorum(state.committed_map.hosts_by_id.keys() - {state.host_id})
 
     async def _check_quorum(self, node: NodePlan) -> None:
         """Raise `StartError` unless a quorum is known to exist now."""

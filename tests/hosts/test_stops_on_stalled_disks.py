@@ -45,6 +45,10 @@ def test_writes_survive_a_stop_during_a_stall(tmp_path: Path, command: str, opti
                 stop = thread.submit(cli.run, *(("down",) if command == "down" else ("restart", str(port))))
                 time.sleep(STALL_S)
                 assert not stop.done(), stop.result()
+                if command == "restart":
+                    forced = cli.run("restart", str(port), "--force")
+                    assert "was not restarted, because the disk" in forced.stderr
+                    assert client.set(KEYS[0], 2)
             assert stop.result().returncode == 0, stop.result()
             if command == "down":
                 assert "is slow or has stalled" in stop.result().stderr

@@ -33,6 +33,8 @@ from pycluster.supervisor.processes.process import (
 from pycluster.supervisor.processes.shutdown.stop_deadline import StopDeadline
 
 SIGTERM_SETTING = "shutdown-on-sigterm"
+# Enough for a switchover and the wait for replicas. A node that takes longer may be waiting for its disk.
+FORCED_SHUTDOWN_TIMEOUT_S = 30
 # With less free space, an RDB or AOF write may fail.
 DISK_FREE_BYTES_MIN = 256 * 1024
 
@@ -141,7 +143,8 @@ def shut_down_for_restart(
     try:
         saves = "save" in _sigterm_shutdown_options(target)
         options = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
-        [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
+        timeout_s = FORCED_SHUTDOWN_TIMEOUT_S if is_forced else SAVING_TIMEOUT_MS // 1_000
+        [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=timeout_s)
     except OSError:
         return
     if isinstance(reply, hiredis.ReplyError):
