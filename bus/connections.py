@@ -253,8 +253,11 @@ class Bus:
                 await stream_view(self.runner, frames)
             case VersionsQuestion():
                 await frames.send(encode(self._versions()))
-            case BusStatusRequest(with_nodes=with_nodes):
-                await frames.send(encode(self._status(with_nodes=with_nodes)))
+            case BusStatusRequest(with_nodes=with_nodes, known_map_version=known):
+                status, cluster_map = self._status(with_nodes=with_nodes), self.runner.host.cluster_map
+                if known is not None and known < cluster_map.version:
+                    status = attrs.evolve(status, newer_map=cluster_map)
+                await frames.send(encode(status))
             case _:
                 raise MessageError(f"the bus does not accept {type(message).__name__} messages")
 

@@ -140,10 +140,10 @@ def _find_outage(host: HostState, report: ClusterReport) -> Outage | None:
 
 
 def _ports_without_shard(host: HostState) -> list[UnavailableShardReport]:
-    if not host.config.relayed_ports or host.saved is None:
+    if not host.config.relayed_ports or host.state is None:
         return []
     waits_for = f"a new shard; recreate it empty with `{format_command('recover', host.directory.path)}`"
-    ports = KeyspaceGaps.find(host.config, host.saved.committed_map.shards).ports
+    ports = KeyspaceGaps.find(host.config, host.state.committed_map.shards).ports
     return [UnavailableShardReport(slots="", plain_port=port, waits_for=waits_for) for port in ports]
 
 

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import attrs
 from attrs.validators import instance_of, optional
 
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.backfills import NodeBackfill
 from pycluster.cluster.messages.delays import DelayedNode
 from pycluster.cluster.messages.readiness import UnreadyReplica
@@ -248,11 +249,15 @@ class NodeExited:
 @message_class
 @attrs.frozen(kw_only=True)
 class BusStatusRequest:
-    """Requests a `BusStatus`. The reply is very cheap if `with_nodes` is false."""
+    """Requests a `BusStatus`. The reply is very cheap if `with_nodes` is false.
+
+    With `known_map_version`, the reply includes the cluster map if the bus has a later version.
+    """
 
     wire_name = "BusStatusRequest"
 
     with_nodes: bool = attrs.field(default=True, metadata={LATER: True})
+    known_map_version: int | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class
@@ -311,6 +316,7 @@ class BusStatus:
         pubsub_gaps: How often this bus has restored a lost pub/sub link to another host.
         delayed: The running nodes of all hosts that have a slow disk or a throttled CPU.
         state_write_ms: `Delays.state_write_ms` of this host, which may have no nodes.
+        newer_map: The committed map, if it is later than the request's `known_map_version`.
     """
 
     wire_name = "BusStatus"
@@ -329,6 +335,7 @@ class BusStatus:
     pubsub_gaps: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     delayed: tuple[DelayedNode, ...] = attrs.field(default=(), metadata={LATER: True})
     state_write_ms: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    newer_map: ClusterMap | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def failed_nodes(self) -> frozenset[NodeId]:

@@ -78,19 +78,19 @@ class PlacementReport:
 
 def placement_report(host: HostState) -> PlacementReport | None:
     """Query the coordinator for the state of automatic placement. Return None if placement is manual."""
-    if host.saved is None or not host.saved.committed_map.placement.is_auto:
+    if host.state is None or not host.state.committed_map.placement.is_auto:
         return None
-    if host.saved.host_id not in host.saved.committed_map.hosts_by_id:
-        return attrs.evolve(_report_of_map(host.saved.committed_map), has_left=True)
+    if host.state.host_id not in host.state.committed_map.hosts_by_id:
+        return attrs.evolve(_report_of_map(host.state.committed_map), has_left=True)
     if host.bus is None:
-        return attrs.evolve(_report_of_map(host.saved.committed_map), waits_for="this host's bus")
+        return attrs.evolve(_report_of_map(host.state.committed_map), waits_for="this host's bus")
     failed = host.bus_status.failed_nodes if host.bus_status else frozenset()
     try:
         report = report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query(), failed)
     except SupervisorError as exc:
-        report = attrs.evolve(_report_of_map(host.saved.committed_map), waits_for=f"the coordinator ({exc})")
+        report = attrs.evolve(_report_of_map(host.state.committed_map), waits_for=f"the coordinator ({exc})")
     undrained = describe_undrained_hosts(
-        host.saved.committed_map,
+        host.state.committed_map,
         {} if host.versions is None else host.versions.problems,
         is_pod="KUBERNETES_SERVICE_HOST" in os.environ,
     )
@@ -142,8 +142,8 @@ def check_auto_placement(host: HostState) -> Iterator[Finding]:
     """Find a stuck plan, any remaining weaknesses, and shards with far more replicas than requested."""
     if (report := placement_report(host)) is not None:
         yield from report.findings()
-    elif host.saved is not None:
-        yield from check_replica_counts(host.saved.committed_map, host.config.replicas, host.format_cmd)
+    elif host.state is not None:
+        yield from check_replica_counts(host.state.committed_map, host.config.replicas, host.format_cmd)
 
 
 def check_replica_counts(

@@ -92,7 +92,7 @@ def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     yield from check_delays(cluster, host.peers)
     yield from (*check_shards(cluster), *check_replication(cluster), *check_indexes(cluster))
     yield from check_settings_lag(host, cluster)
-    yield from check_duties(host.saved.committed_map, cluster.format_cmd) if host.saved else ()
+    yield from check_duties(host.state.committed_map, cluster.format_cmd) if host.state else ()
     yield from check_followers(followed_databases(host, cluster.errors), cluster.format_cmd)
     yield from check_hosts(host, cluster)
 
@@ -145,7 +145,7 @@ def _query(
             if each.reply and each.reply.myself == each.plan.node_id
         },
         errors={each.plan.node_id: each.problem for each in answers if each.problem},
-        has_auto_placement=bool(host.saved and host.saved.committed_map.placement.is_auto),
+        has_auto_placement=bool(host.state and host.state.committed_map.placement.is_auto),
     )
 
 

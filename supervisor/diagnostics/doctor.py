@@ -150,9 +150,9 @@ def _check_sockets(host: HostState, cluster: CheckContext) -> list[Finding]:
 
 def _check_settings(host: HostState) -> list[Finding]:
     """Report nodes that differ in a cluster-wide setting, which nodes behind plain ports may override."""
-    if host.saved is None:
+    if host.state is None:
         return []
-    config, cluster_map = host.config, host.saved.committed_map
+    config, cluster_map = host.config, host.state.committed_map
     names = [
         each.name for each in cluster_map.settings.entries if not each.name.startswith(USER_SETTING_PREFIX)
     ]

@@ -31,20 +31,20 @@ def describe_placement(host: HostState) -> list[str]:
 
     Empty for a single host, and without a quorum, when the cluster map does not show which hosts are down.
     """
-    if host.saved is None or len(host.hosts) == 1 or lease_problem(host.directory):
+    if host.state is None or len(host.hosts) == 1 or lease_problem(host.directory):
         return []
     failed = host.bus_status.failed_nodes if host.bus_status else frozenset()
     return [
-        *describe_fault_tolerance(host.saved.committed_map, host.config.ack_replicas, failed),
-        *describe_single_zone(host.saved.committed_map),
+        *describe_fault_tolerance(host.state.committed_map, host.config.ack_replicas, failed),
+        *describe_single_zone(host.state.committed_map),
         *(f"{each.where}: {each.problem}; {each.remedy}" for each in _check_losses(host)),
     ]
 
 
 def check_placement(host: HostState) -> Iterator[Finding]:
     """Report the weaknesses in the placement of a multi-host cluster."""
-    if host.saved is not None and len(host.hosts) > 1:
-        yield from map(weakness_note, describe_single_zone(host.saved.committed_map))
+    if host.state is not None and len(host.hosts) > 1:
+        yield from map(weakness_note, describe_single_zone(host.state.committed_map))
     yield from _check_losses(host)
 
 
@@ -55,7 +55,7 @@ def weakness_note(line: str) -> Finding:
 
 
 def _check_losses(host: HostState) -> Iterator[Finding]:
-    if (state := host.saved) is not None and len(host.hosts) > 1:
+    if (state := host.state) is not None and len(host.hosts) > 1:
         yield from check_recorded_zone(state.committed_map, state.host_id, zone_of(host.config.settings))
         yield from check_fault_tolerance(state.committed_map, host.config.ack_replicas)
 

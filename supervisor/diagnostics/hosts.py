@@ -110,7 +110,7 @@ def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
     If the bus `is_up`, also report connection problems, and shards whose writes are acknowledged only on the
     primary's host.
     """
-    state = host.saved
+    state = host.state
     if state is None or len(host.hosts) == 1 or state.host_id not in state.committed_map.hosts_by_id:
         return []
     answer = host.versions if is_up else None

@@ -51,9 +51,9 @@ class Outage:
         cause, advice, _command = self.reason.partition(RECOVERY_ADVICE_START)
         if advice and _is_bus_down(host):
             return BUS_DOWN
-        if not advice or host.saved is None or host.versions is None:
+        if not advice or host.state is None or host.versions is None:
             return self
-        cluster_map, disconnected = host.saved.committed_map, host.versions.problems
+        cluster_map, disconnected = host.state.committed_map, host.versions.problems
         if cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - disconnected):
             return self
         recover = recover_subcommand(cluster_map, disconnected)

@@ -115,10 +115,10 @@ def add_host_metrics(cluster: Series, host: HostState, failed: frozenset[str] = 
         address = f"{each.bus_host}:{each.bus_port}" if each.bus_port else ""
         series = cluster.with_labels(host_id=each.host_id, address=address)
         series.gauge("pycluster_host_up", help_text, int(not each.is_fenced))
-    if host.saved is not None and len(zones := hosts_by_zone(host.saved.committed_map)) > 1:
+    if host.state is not None and len(zones := hosts_by_zone(host.state.committed_map)) > 1:
         help_text = "Whether all shards would accept writes again after the loss of the zone"
         for zone, hosts in zones.items():
-            effect = effect_of_losing(host.saved.committed_map, hosts, host.config.ack_replicas, failed)
+            effect = effect_of_losing(host.state.committed_map, hosts, host.config.ack_replicas, failed)
             cluster.with_labels(zone=zone).gauge(
                 "pycluster_zone_loss_tolerated", help_text, int(effect.is_tolerated)
             )

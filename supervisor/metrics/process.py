@@ -224,6 +224,8 @@ class MetricsHandler:
         host = HostState(self._directory, sample.config)
         add_follower_metrics(cluster, await collect_databases(host, self._collector, sample))
         if sample.bus is not None:
+            # Querying the bus blocks, and `host` caches the result.
+            await trio.to_thread.run_sync(lambda: host.state)
             try:
                 add_host_metrics(cluster, host, sample.bus.failed_nodes)
             except OSError as exc:

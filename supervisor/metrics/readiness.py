@@ -50,7 +50,7 @@ def _check(host: HostState) -> list[str]:
         if isolation := lease_problem(host.directory):
             return [isolation]
     # Read the map before the nodes' state, so that the state covers every replica that the map counts.
-    state = host.saved or load_persistent_state(host.directory)
+    state = host.state or load_persistent_state(host.directory)
     if problems := list(membership_problems(state.committed_map, state.host_id)):
         return problems
     if (bus := host.bus_status) is None:

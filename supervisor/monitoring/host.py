@@ -78,16 +78,23 @@ class HostState:
             return None
 
     @cached_property
+    def state(self) -> PersistentState | None:
+        """`saved` with the bus's current cluster map, which the file lacks while its disk is slow."""
+        if self.saved and self.bus_status and (newer := self.bus_status.newer_map):
+            return attrs.evolve(self.saved, cluster_map=newer)
+        return self.saved
+
+    @cached_property
     def view(self) -> ClusterView | None:
         """The nodes in the cluster map, without their health; None if the map is unreadable."""
-        if (state := self.saved) is None:
+        if (state := self.state) is None:
             return None
         return build_view(state.committed_map, {}, version=state.committed_map.version, host_id=state.host_id)
 
     @property
     def hosts(self) -> tuple[HostRecord, ...]:
         """All hosts in the cluster map; empty if the map is unreadable."""
-        return self.saved.committed_map.hosts if self.saved else ()
+        return self.state.committed_map.hosts if self.state else ()
 
     @cached_property
     def versions(self) -> Versions | None:
@@ -108,7 +115,7 @@ class HostState:
     @cached_property
     def bus_status(self) -> BusStatus | None:
         """The bus's status; None if the bus does not respond."""
-        request = BusStatusRequest()
+        request = BusStatusRequest(known_map_version=self.saved.committed_map.version if self.saved else None)
         return try_query_bus(self.directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)
 
     @cached_property
@@ -134,7 +141,7 @@ class HostState:
     @cached_property
     def settings_replies(self) -> dict[str, SettingsReply]:
         """The reachable hosts' progress with the cluster-wide settings, if any have ever been set."""
-        if not (self.saved and self.bus_status and (version := self.saved.committed_map.settings.version)):
+        if not (self.state and self.bus_status and (version := self.state.committed_map.settings.version)):
             return {}
         live = [each.host_id for each in self.hosts if not each.is_fenced]
         requests = [AwaitSettings(host_id=each, base_version=version - 1, wants_report=True) for each in live]

@@ -17,6 +17,7 @@ from pycluster.chaos.matrix.deployments import probe_capabilities
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 from pycluster.supervisor.directory.bus_state import lease_error
+from pycluster.supervisor.monitoring.host import HostState
 
 REDIS_PORT, CACHE_PORT, PLAIN_PORT, MEMCACHED_PORT = 6379, 6380, 6381, 11211
 OPTIONS = (
@@ -74,6 +75,28 @@ def test_hosts_keep_their_leases_while_disks_stall(
             wait_until(lambda: all(lease_error(each.cli.directory) is None for each in hosts), "the leases")
         wait_for_replicas(first, 2)
         assert first.cli.pids() | {replica: 0} == pids | {replica: 0}
+
+    _run_on_images(hosts, scenario)
+
+
+def test_host_with_a_stalled_disk_diagnoses_the_current_map(hosts: tuple[Host, ...]) -> None:
+    def scenario(hosts: Sequence[Host], disks: Sequence[DiskImage]) -> None:
+        first, second, third = hosts
+        first.up("--nodes", "1", "--replicas", "0", *OPTIONS)
+        second.join(first)
+        third.join(first)
+        wait_for_voters(first, 3)
+        wait_for_replicas(first, 2)
+
+        def primary_ids() -> set[str]:
+            state = HostState(first.cli.directory, first.cli.config).state
+            assert state is not None
+            return {each.primary_id for each in state.committed_map.shards}
+
+        with disks[0].frozen(), second.node(0) as replica:
+            replica.execute_command("CLUSTER", "FAILOVER")
+            promoted = second.cli.config.sharded_nodes[0].node_id
+            wait_until(lambda: promoted in primary_ids(), "the new primary in the stalled host's diagnosis")
 
     _run_on_images(hosts, scenario)
 

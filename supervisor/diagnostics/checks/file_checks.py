@@ -138,7 +138,7 @@ def read_cluster_files(host: HostState) -> ClusterFiles:
         return attrs.evolve(
             files, state_problem=f"cannot be accessed: {exc.strerror}", is_state_accessible=False
         )
-    if problem or (state := host.saved) is None:
+    if problem or (state := host.state) is None:
         # Only a new host with nodes may lack the file. A witness writes it when it joins.
         return attrs.evolve(files, state_problem=problem or ("" if config.nodes else "is missing"))
     local_ids = frozenset(

@@ -35,7 +35,7 @@ LOSS_WARNING = (
 
 def check_hosts(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Report the findings of the other hosts, and the hosts and nodes that are unreachable. Blocks."""
-    if (state := host.saved) is None:
+    if (state := host.state) is None:
         return
     # Without a quorum, no host can be fenced, so the cluster map does not show which hosts are missing.
     outage = find_outage(host.directory)
@@ -122,7 +122,8 @@ def _link_cause(peer: HostRecord, error: str, has_replies: bool) -> tuple[str, s
         return "certificate", "TLS fails", "replace the rejected certificate, or correct the hosts' clocks"
     action = (
         f"allow connections to {peer.bus_host}:{peer.bus_port} in firewalls and routes; if they are allowed, "
-        f"its bus is down, so {remote_host_remedy(peer.bus_host, 'doctor')}"
+        f"its bus is down or its CPU is throttled or overloaded, so "
+        f"{remote_host_remedy(peer.bus_host, 'doctor')}"
     )
     return ("bus-port", "its nodes respond, but its bus port does not", action) if has_replies else None
 

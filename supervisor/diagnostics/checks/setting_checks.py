@@ -20,7 +20,7 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport, HostSet
 
 def host_settings(host: HostState) -> Iterator[HostSettings]:
     """Yield the progress of each host that has reported its cluster-wide settings. Blocks."""
-    wanted = host.saved.committed_map.settings.version if host.saved else 0
+    wanted = host.state.committed_map.settings.version if host.state else 0
     for each in host.hosts:
         if (reply := host.settings_replies.get(each.host_id)) is None or not (reply.report or reply.problem):
             continue
@@ -37,7 +37,7 @@ def host_settings(host: HostState) -> Iterator[HostSettings]:
 def check_settings_lag(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Report the hosts and the nodes that have not applied their settings. Blocks."""
     remedy = Remedy("fix the cause on that host; its supervisor then catches up")
-    local = [one.display_name for one in host.hosts if host.saved and one.host_id == host.saved.host_id]
+    local = [one.display_name for one in host.hosts if host.state and one.host_id == host.state.host_id]
     for each in host_settings(host):
         if problem := each.problem:
             lag = Finding("settings-lag", f"host {each.name}", problem, remedy, is_note=not each.has_failed)

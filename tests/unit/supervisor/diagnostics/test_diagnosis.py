@@ -51,7 +51,7 @@ def local_findings(cluster: CheckContext, path: Path) -> list[Finding]:
 
 def witness_with(reply: FindingsReply, path: Path) -> Mock:
     host = Mock(config=CONFIG, directory=ClusterDirectory(path), hosts=[PEER], peers={PEER: reply})
-    host.saved.committed_map, host.versions.problems, host.node_settings = CLUSTER_MAP, {}, {}
+    host.state.committed_map, host.versions.problems, host.node_settings = CLUSTER_MAP, {}, {}
     return host
 
 
@@ -92,6 +92,14 @@ def test_waiting_shard_follows_its_cause_and_has_the_same_remedy() -> None:
     cause, wait = rank([*check_replication(cluster), SUSPENDED])
     assert cause == attrs.evolve(SUSPENDED, affects=wait.affects)
     assert (wait.kind, wait.remedy) == ("waits", SUSPENDED.remedy)
+
+
+def test_silent_bus_port_of_a_host_whose_nodes_respond_may_be_a_throttled_cpu(tmp_path: Path) -> None:
+    host = witness_with(FindingsReply(problem="no reply", is_unreachable=True), tmp_path)
+    host.versions.problems = {PEER.host_id: "timed out"}
+    findings = check_hosts(host, cluster_with(config=attrs.evolve(CONFIG, nodes=())))
+    [finding] = (each for each in findings if each.kind == "bus-port")
+    assert "its CPU is throttled" in finding.remedy.action
 
 
 def test_own_report_of_a_host_replaces_the_guess_from_outside(tmp_path: Path) -> None:

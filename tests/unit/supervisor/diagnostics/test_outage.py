@@ -102,7 +102,7 @@ def test_only_a_recently_expired_lease_is_awaited(
 def test_advice_names_the_hosts_once_they_explain_the_loss_of_the_quorum() -> None:
     cluster_map = zoned_map("abc", nodes=3, in_sync=(1, 2))
     outage = Outage(lease_expired_message(cluster_map, "0" * 40, None))
-    host = Mock(config=CONFIG, saved=Mock(committed_map=cluster_map))
+    host = Mock(config=CONFIG, state=Mock(committed_map=cluster_map))
     host.bus.is_suspended.return_value = False
     host.versions.problems = {"1" * 40: "unreachable"}
     assert outage.with_recover_command(host, str) == outage

@@ -21,7 +21,7 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
         HostRecord(host_id=UP, bus_host="one", bus_port=17000),
         HostRecord(host_id=DOWN, bus_host="two", bus_port=17000, is_fenced=True),
     ]
-    state = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts))
+    state = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts, version=1))
     monkeypatch.setattr(host, "load_persistent_state", lambda _directory: state)
     monkeypatch.setattr(lease_page, "read_page", lambda _path: (lease_until_ms, ""))
     page = MetricsPage()
