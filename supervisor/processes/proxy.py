@@ -88,6 +88,11 @@ class ProxyManager(HelperManager):
         log_file, cause = self._directory.proxy_log, self._cause or "it is not running"
         return [] if self._is_applied() else [f"the proxy is not serving: {cause} (see {log_file})"]
 
+    @property
+    def is_starting(self) -> bool:
+        """True until the current process has applied its first configuration."""
+        return self._applied is None or self._applied[0] != self.identity
+
     async def restart(self) -> list[str]:
         """Replace the proxy and wait for its successor. Return the errors."""
         self._restart_problems, self.last_exit = [], (0, 0)

@@ -7,6 +7,7 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.monitoring.collector import probe_node
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
 from pycluster.supervisor.monitoring.connections.probe import Target
@@ -87,7 +88,22 @@ class ClusterReporter:
         exits["proxy"] = self._tree.proxy.last_exit
         since_ms = clock.monotonic_ms() - CRASH_REPORT_TTL_MS
         recent = {name: status for name, (status, at_ms) in exits.items() if status and at_ms > since_ms}
-        return attrs.evolve(report, recent_exits=recent)
+        return attrs.evolve(report, recent_exits=recent, stalled_starts=self._stalled_starts())
+
+    def _stalled_starts(self) -> tuple[str, ...]:
+        """Return the names of the processes whose start waits for the disk.
+
+        Only the supervisor knows their pids, because writing a pid record needs the disk too.
+        """
+        proxy = self._tree.proxy
+        names = [
+            each.name
+            for each in (self._tree.bus, *self._tree.nodes)
+            if _is_start_stalled(each.identity, is_starting=each.state is State.STARTING)
+        ]
+        if _is_start_stalled(proxy.identity, is_starting=proxy.is_starting):
+            names.append("proxy")
+        return tuple(names)
 
     async def _probe(self, each: Child, node_replies: dict[str, NodeInfo]) -> None:
         if each.plan is None or each.identity is None:
@@ -96,6 +112,16 @@ class ClusterReporter:
             node_reply = await probe_node(Target.for_local_node(self._tree.config, each.plan))
             if node_reply.myself == each.plan.node_id:
                 node_replies[node_reply.myself] = node_reply
+
+
+def _is_start_stalled(process: ProcessIdentity | None, *, is_starting: bool) -> bool:
+    """Return whether the disk delays a process's start, or its exit and therefore its successor's start."""
+    if process is None or process.is_suspended():
+        return False
+    if process.is_running():
+        return is_starting and process.is_in_disk_wait()
+    # The main thread has exited, but a thread that writes a file, such as the log, cannot be interrupted.
+    return process.has_thread_in_disk_wait()
 
 
 def _process_report(each: Child, state: str) -> ProcessReport:

@@ -17,6 +17,7 @@ from pycluster.chaos.matrix.deployments import probe_capabilities
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 from pycluster.supervisor.directory.bus_state import lease_error
+from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.monitoring.host import HostState
 
 REDIS_PORT, CACHE_PORT, PLAIN_PORT, MEMCACHED_PORT = 6379, 6380, 6381, 11211
@@ -27,6 +28,7 @@ OPTIONS = (
 )
 STALL_S = 8.0
 """Four default node timeouts."""
+STALLED_START = "its start waits for the disk"
 
 pytestmark = pytest.mark.extended("freezes a disk image for several node timeouts")
 
@@ -101,6 +103,31 @@ def test_host_with_a_stalled_disk_diagnoses_the_current_map(hosts: tuple[Host, .
     _run_on_images(hosts, scenario)
 
 
+@pytest.mark.parametrize("is_logging", [False, True], ids=["starting", "exiting"])
+def test_status_reports_restarts_that_wait_for_the_disk(hosts: tuple[Host, ...], is_logging: bool) -> None:
+    def scenario(hosts: Sequence[Host], disks: Sequence[DiskImage]) -> None:
+        [host], [disk] = hosts, disks
+        host.up("--nodes", "2", "--replicas", "1", "--appendonly", "no", *OPTIONS)
+        wait_for_replicas(host, 1)
+        proxy = lock_holder(host.cli.directory.proxy_pid_file)
+        assert proxy is not None
+        with disk.frozen():
+            replica = _kill_replica(host, is_logging=is_logging)
+            assert proxy.send_signal(signal.SIGKILL)
+            expected = (f"proxy: {STALLED_START}", f"{replica}: not responding ({STALLED_START})")
+
+            def are_reported() -> bool:
+                output = host.cli.run("status").stdout
+                return all(each in output for each in expected)
+
+            wait_until(are_reported, "the stalled starts in `status`")
+        wait_for_replicas(host, 1)
+        assert host.client(REDIS_PORT).ping()
+        assert STALLED_START not in host.cli.run("status").stdout
+
+    _run_on_images(hosts[:1], scenario)
+
+
 def _run_on_images(
     hosts: Sequence[Host], scenario: Callable[[Sequence[Host], Sequence[DiskImage]], None]
 ) -> None:
@@ -124,14 +151,21 @@ def _run_on_images(
         thread.submit(run).result()
 
 
-def _kill_replica(host: Host) -> str:
-    """Kill the host's replica of the sharded keyspace, and return its name."""
+def _kill_replica(host: Host, *, is_logging: bool = False) -> str:
+    """Kill the host's replica of the sharded keyspace, and return its name.
+
+    With `is_logging`, one of its threads first blocks on the frozen disk, so that the process cannot exit.
+    """
     for index, plan in enumerate(host.cli.config.sharded_nodes):
         with host.node(index) as node:
             info = node.info()
         if info["role"] == "slave":
             process = ProcessIdentity.from_pid(info["process_id"])
             assert process is not None
+            if is_logging:
+                with host.node(index) as node:
+                    node.config_rewrite()
+                wait_until(process.has_thread_in_disk_wait, "a blocked write to the log")
             assert process.send_signal(signal.SIGKILL)
             return plan.name
     raise AssertionError("the host has no replica")

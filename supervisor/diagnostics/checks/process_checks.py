@@ -28,6 +28,11 @@ from pycluster.supervisor.wording import join_with_and
 RECONNECT_TIMEOUT_S = 2.0
 """How long a node may take to connect to a restarted bus."""
 
+_STALLED_START_REMEDY = Remedy(
+    "fix the disk of the cluster directory; the process writes its pid record, log and sockets there, and "
+    "starts as soon as the disk responds"
+)
+
 
 def check_supervisor(host: HostState) -> Iterator[Finding]:
     """Report a missing or hung supervisor, or else the changes that it could not apply. Blocks."""
@@ -84,6 +89,8 @@ def check_processes(host: HostState, cluster: CheckContext, supervisor: Remedy |
     def examine(name: str, process: ProcessIdentity | None, if_hung: Remedy | None) -> tuple[str, Remedy]:
         if process and process.is_suspended():
             return "suspended", _resume_remedy(name, process)
+        if isinstance(host.report, ClusterReport) and name in host.report.stalled_starts:
+            return "its start waits for the disk", _STALLED_START_REMEDY
         remedy = (if_hung if process else None) or supervisor or _startup_failure_remedy(name, format_cmd)
         return "not serving" if process else "not running", remedy
 

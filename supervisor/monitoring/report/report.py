@@ -222,6 +222,7 @@ class ClusterReport:
         emptied_shards: Describes the shards that have recently got a primary without keys.
         missing_history: Describes the voters that could not be queried, or the history's recent gaps.
         recent_exits: The exit status of each node or proxy that has recently exited for an unknown reason.
+        stalled_starts: The names of the processes whose start waits for the disk.
         has_process_fault: A finding degrades the cluster, such as a proxy crash or a reached client limit.
     """
 
@@ -253,6 +254,7 @@ class ClusterReport:
     emptied_shards: tuple[str, ...] = ()
     missing_history: tuple[str, ...] = ()
     recent_exits: Mapping[str, int] = attrs.field(factory=dict)
+    stalled_starts: tuple[str, ...] = ()
     has_process_fault: bool = False
     proxy_ports: tuple[ProxyPort, ...] = ()
     proxy: ProcessReport | None = None

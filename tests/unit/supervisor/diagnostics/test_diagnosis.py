@@ -37,6 +37,7 @@ from pycluster.supervisor.diagnostics.diagnosis import rank
 from pycluster.supervisor.diagnostics.outage import BUS_DOWN
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.node_info import NodeInfo
+from pycluster.supervisor.monitoring.report.report import ClusterReport
 
 PEER = CLUSTER_MAP.hosts[0]
 SUSPENDED = Finding("silent", "7000", "suspended", Remedy("resume it", "kill"), explains=(FIRST.node_id,))
@@ -77,6 +78,17 @@ def remote_findings(reply: FindingsReply, path: Path) -> list[Finding]:
 def test_local_fault_has_one_finding(cluster: CheckContext, expected: str, tmp_path: Path) -> None:
     [finding] = local_findings(cluster, tmp_path)
     assert str(finding).startswith(expected)
+
+
+def test_start_that_waits_for_the_disk_is_reported_for_that_process_only() -> None:
+    report = Mock(spec=ClusterReport, stalled_starts=("proxy",))
+    host = Mock(
+        config=CONFIG, nodes={}, proxy=None, bus_status=None, report=report, unserved_proxy_ports=[6379]
+    )
+    node, proxy = check_processes(host, cluster_with(0, None), None)
+    assert node.problem == "not responding (not running)"
+    assert proxy.problem.startswith("its start waits for the disk")
+    assert (proxy.command, proxy.affects) == ("", "clients of port 6379")
 
 
 def test_disk_error_of_a_full_sync_suppresses_the_stall(tmp_path: Path) -> None:
