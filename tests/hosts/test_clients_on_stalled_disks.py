@@ -32,6 +32,7 @@ Exchange = tuple[bytes, bytes]
 """A request and its reply."""
 REDIS_READ, REDIS_WRITE = (encode([b"GET", b"r"]), b"$-1\r\n"), (encode([b"SET", b"w", b"1"]), b"+OK\r\n")
 MEMCACHED_READ, MEMCACHED_WRITE = (b"get r\r\n", b"END\r\n"), (b"set w 0 0 1\r\n1\r\n", b"STORED\r\n")
+READ_ONLY_SCRIPT = (encode([b"EVAL_RO", b"return redis.call('GET', KEYS[1])", b"1", b"r"]), b"$-1\r\n")
 
 
 def run_with_disk(path: Path, test: Callable[[DiskImage, ExitStack], None]) -> None:
@@ -111,6 +112,15 @@ def test_reads_continue_at_every_port_while_writes_wait(tmp_path: Path, policy: 
                 writers.append((writer, write[1] + read[1]))
                 read_repeatedly(reader, read)
                 read_repeatedly(reader, read)
+                if read == REDIS_READ:
+                    read_repeatedly(reader, READ_ONLY_SCRIPT)
+            # Without a changed setting, CONFIG REWRITE has no file to write.
+            nodes[0].config_set("slowlog-max-len", 77)
+            rewriter = stack.enter_context(socket.create_connection((HOST, first), WAIT_TIMEOUT_S))
+            rewriter.sendall(encode([b"CONFIG", b"REWRITE"]))
+            writers.append((rewriter, b"+OK\r\n"))
+            for _ in range(BUSY_REQUESTS):
+                assert nodes[0].ping()
             assert not any(is_answered(writer) for writer, _ in writers)
         for writer, replies in writers:
             expect(writer, replies)
