@@ -170,7 +170,7 @@ class HostRunner:
         if (end := load_final_position(self.directory, node_id)) is not None:
             self.host.nodes.restore_final_position(end)
         for incarnation, watched in self._processes.items():
-            if incarnation.node_id == node_id and not watched.process.is_alive():
+            if incarnation.node_id == node_id and watched.has_exited():
                 self.history.handle_exit(incarnation, watched)
                 end = watched.final_offsets(incarnation)
                 self.host.nodes.handle_exited(incarnation, end, unix_ms=clock.unix_ms())
@@ -257,7 +257,7 @@ class HostRunner:
 
     async def _wait_for_exit(self, incarnation: Incarnation, watched: WatchedProcess) -> None:
         try:
-            await watched.process.wait_for_exit()
+            await watched.wait_for_exit()
             heartbeat = watched.read_heartbeat()
             if heartbeat is not None and (command := heartbeat.running_command):
                 log.warning("%s exited while executing %s", self._display_name(incarnation), command.upper())

@@ -3,6 +3,7 @@
 from collections import deque
 
 import attrs
+import trio
 
 from pycluster.cluster.controller.delays import CpuDelayMeter
 from pycluster.cluster.controller.progress import Activity, ProcessSample, ProgressMonitor
@@ -46,6 +47,17 @@ class WatchedProcess:
     cpu_delay: CpuDelayMeter = attrs.field(factory=CpuDelayMeter, init=False)
     _progress: ProgressMonitor = attrs.field(factory=ProgressMonitor, init=False)
     _offsets: OffsetHistory = attrs.field(factory=OffsetHistory, init=False)
+    _exit_wait: trio.CancelScope = attrs.field(factory=trio.CancelScope, init=False)
+    """Cancelled if the exit is stalled, which a pidfd does not report."""
+
+    def has_exited(self) -> bool:
+        """Return whether the process has exited, or only a stalled disk keeps it from exiting."""
+        return self._exit_wait.cancel_called or not self.process.is_alive()
+
+    async def wait_for_exit(self) -> None:
+        """Wait until `has_exited` is true."""
+        with self._exit_wait:
+            await self.process.wait_for_exit()
 
     def check_activity(self) -> Activity:
         """Sample the process, and return what it has done since the last check."""
@@ -53,6 +65,8 @@ class WatchedProcess:
         if heartbeat is not None:
             self._offsets.record(heartbeat.replication_offset, now_ms=now_ms)
         sample = self._sample(heartbeat or _STARTING)
+        if sample.is_suspended and self.process.is_exit_stalled():
+            self._exit_wait.cancel()
         activity = self._progress.observe(sample, now_ms=now_ms)
         self.cpu_delay.record(is_suspended=sample.is_suspended, has_run=activity is Activity.PROGRESS)
         if self.cpu_delay.is_window_over(now_ms=now_ms):

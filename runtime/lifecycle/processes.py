@@ -109,6 +109,13 @@ class ProcessIdentity:
             return False
         return any(_is_in_disk_wait(f"{self.pid}/task/{thread}") for thread in threads)
 
+    def is_exit_stalled(self) -> bool:
+        """Return whether the main thread has exited, while another thread still waits for a disk.
+
+        Such a process runs no more code, but keeps its locks and sockets until the disk responds.
+        """
+        return _state_and_start_ticks(self.pid) == (b"Z", self.start_ticks) and self.has_thread_in_disk_wait()
+
     def is_idle(self) -> bool:
         """Return whether the main thread waits in epoll, and all other threads in epoll or poll.
 

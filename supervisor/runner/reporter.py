@@ -116,12 +116,9 @@ class ClusterReporter:
 
 def _is_start_stalled(process: ProcessIdentity | None, *, is_starting: bool) -> bool:
     """Return whether the disk delays a process's start, or its exit and therefore its successor's start."""
-    if process is None or process.is_suspended():
+    if process is None:
         return False
-    if process.is_running():
-        return is_starting and process.is_in_disk_wait()
-    # The main thread has exited, but a thread that writes a file, such as the log, cannot be interrupted.
-    return process.has_thread_in_disk_wait()
+    return process.is_exit_stalled() or (is_starting and process.is_in_disk_wait())
 
 
 def _process_report(each: Child, state: str) -> ProcessReport:

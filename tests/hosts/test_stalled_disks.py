@@ -128,6 +128,41 @@ def test_status_reports_restarts_that_wait_for_the_disk(hosts: tuple[Host, ...],
     _run_on_images(hosts[:1], scenario)
 
 
+def test_crashed_primary_is_replaced_while_its_log_thread_is_blocked(hosts: tuple[Host, ...]) -> None:
+    def scenario(hosts: Sequence[Host], disks: Sequence[DiskImage]) -> None:
+        first, second, third = hosts
+        first.up("--nodes", "1", "--replicas", "0", "--appendonly", "no", *OPTIONS)
+        second.join(first)
+        third.join(first)
+        wait_for_voters(first, 3)
+        wait_for_replicas(first, 2)
+        with disks[0].frozen():
+            with first.node(0) as primary:
+                assert primary.set("key", 1)
+                assert primary.wait(2, 0) == 2
+                process = ProcessIdentity.from_pid(primary.info()["process_id"])
+                assert process is not None
+                _block_log_thread(primary, process)
+            assert process.send_signal(signal.SIGKILL)
+            wait_until(lambda: _is_primary(second) or _is_primary(third), "the failover")
+            assert second.client(CACHE_PORT).incr("key") == 2
+            assert process.is_alive()
+        wait_for_replicas(first, 2)
+
+    _run_on_images(hosts, scenario)
+
+
+def _is_primary(host: Host) -> bool:
+    with host.node(0) as node:
+        return bool(node.info()["role"] == "master")
+
+
+def _block_log_thread(node: Any, process: ProcessIdentity) -> None:
+    """Make a node on a frozen disk log a line. Its process then cannot exit until the thaw."""
+    node.config_rewrite()
+    wait_until(process.has_thread_in_disk_wait, "a blocked write to the log")
+
+
 def _run_on_images(
     hosts: Sequence[Host], scenario: Callable[[Sequence[Host], Sequence[DiskImage]], None]
 ) -> None:
@@ -164,8 +199,7 @@ def _kill_replica(host: Host, *, is_logging: bool = False) -> str:
             assert process is not None
             if is_logging:
                 with host.node(index) as node:
-                    node.config_rewrite()
-                wait_until(process.has_thread_in_disk_wait, "a blocked write to the log")
+                    _block_log_thread(node, process)
             assert process.send_signal(signal.SIGKILL)
             return plan.name
     raise AssertionError("the host has no replica")
