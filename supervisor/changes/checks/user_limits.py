@@ -36,7 +36,8 @@ def check_restored_users(directory: ClusterDirectory, given: Mapping[str, str]) 
     config = directory.load_config()
     own = {*lines_by_name(config.settings if config else {})}
     restored = {name.removeprefix(USER_SETTING_PREFIX) for name in given}
-    if problem := limit_problem(*(Usage(len(each - {DEFAULT_USER}), 0) for each in (own, own | restored))):
+    old, new = (Usage(len(each - {DEFAULT_USER}), 0) for each in (own, own | restored))
+    if problem := limit_problem(old, new):
         raise InputError(problem)
     cluster_map, versions = load_cluster_map(directory), query_versions(directory)
     reported = versions.hosts if versions else {}
