@@ -36,6 +36,7 @@ from pycluster.supervisor.processes.fork_requests import fork_request
 from pycluster.supervisor.processes.forker import Forker
 from pycluster.supervisor.processes.helper import HelperManager
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.processes.process import STOP_TIMEOUT_MS, terminate_all
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +46,8 @@ CONNECT_DELAY_MAX_S = 0.02
 REJECTED_DELAY_S = 1.0
 APPLY_TIMEOUT_S = 30.0
 SPARE_DESCRIPTORS_MIN = 64
+DISK_WAIT_INTERVAL_S, DISK_WAIT_CHECKS_MIN = 0.2, 5
+"""A stopping proxy that is seen waiting for the disk this often in a row is not waited for."""
 
 
 class ProxyManager(HelperManager):
@@ -70,6 +73,22 @@ class ProxyManager(HelperManager):
         self.last_exit = (0, 0)
         """The status and monotonic time of the last exit, unless a restart has been requested since."""
         self._progressed = trio.Event()
+
+    async def drain(self) -> None:
+        """Make the proxy exit, and wait until it has or until a stalled disk blocks it. Call `stop` later.
+
+        The proxy removes its socket file after it has drained its clients, which must not delay a switchover.
+        """
+        self._is_stopping, identity, checks = True, self.identity, 0
+        if identity is None:
+            return
+        terminate_all([identity])
+        with trio.move_on_after(STOP_TIMEOUT_MS / 1_000):
+            while identity.is_alive() and checks < DISK_WAIT_CHECKS_MIN:
+                with trio.move_on_after(DISK_WAIT_INTERVAL_S):
+                    await identity.wait_for_exit()
+                checks = checks + 1 if identity.is_in_disk_wait() else 0
+        self._wake_waiters()
 
     async def wait_applied(self) -> None:
         """Wait until the proxy accepts clients on exactly the configured ports."""

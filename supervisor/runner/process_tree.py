@@ -238,7 +238,9 @@ class ProcessTree:
         if is_multi_host:
             # This precedes the drain, because drained clients reconnect at once.
             self._sockets.refuse_proxy_clients()
-        await self.proxy.stop()
+            await self.proxy.drain()
+        else:
+            await self.proxy.stop()
         await self._children.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
         if is_multi_host:

@@ -19,6 +19,7 @@ from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 from pycluster.supervisor.directory.bus_state import lease_error
 from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.processes.process import STOP_TIMEOUT_MS
 
 REDIS_PORT, CACHE_PORT, PLAIN_PORT, MEMCACHED_PORT = 6379, 6380, 6381, 11211
 OPTIONS = (
@@ -161,6 +162,26 @@ def _block_log_thread(node: Any, process: ProcessIdentity) -> None:
     """Make a node on a frozen disk log a line. Its process then cannot exit until the thaw."""
     node.config_rewrite()
     wait_until(process.has_thread_in_disk_wait, "a blocked write to the log")
+
+
+def test_down_on_a_stalled_host_switches_over_without_waiting_for_the_proxy(hosts: tuple[Host, ...]) -> None:
+    def scenario(hosts: Sequence[Host], disks: Sequence[DiskImage]) -> None:
+        first, second, third = hosts
+        first.up("--nodes", "1", "--replicas", "0", *OPTIONS)
+        second.join(first)
+        third.join(first)
+        wait_for_voters(first, 3)
+        wait_for_replicas(first, 2)
+        proxy = HostState(first.cli.directory, first.cli.config).proxy
+        assert proxy is not None
+        with ThreadPoolExecutor(1) as thread, disks[0].frozen(), second.node(0) as a, third.node(0) as b:
+            down, started_s = thread.submit(first.cli.run, "down"), time.monotonic()
+            wait_until(lambda: "master" in (a.info()["role"], b.info()["role"]), "the switchover")
+            assert time.monotonic() - started_s < STOP_TIMEOUT_MS / 1_000
+            assert proxy.is_alive()
+        assert down.result().returncode == 0, down.result()
+
+    _run_on_images(hosts, scenario)
 
 
 def _run_on_images(
