@@ -1,7 +1,8 @@
 """Restores a value that is too large for one request, by RESTORECHUNK and RESTOREFROM.
 
-The chunks wait in a *buffer*, an expiring key in the same slot, so the value appears atomically. The logic
-is a generator of requests, which the blocking and the async client both run.
+The chunks wait in a *buffer*, an expiring key in the same slot, so the value appears atomically. The
+target recognises a buffer by its name, and neither counts it towards `maxmemory` nor evicts it. The logic is
+a generator of requests, which the blocking and the async client both run.
 """
 
 import hashlib
@@ -23,7 +24,8 @@ from pycluster.transfer.snapshot_keys import MEMORY_BYTES_MAX, Payload
 
 ALWAYS_ACCEPTED_BYTES = 512 * 1024
 """A request of this size is within any `proto-max-bulk-len` and `client-query-buffer-limit`."""
-CHUNK_BYTES_MAX = 4 * 1024 * 1024
+CHUNK_BYTES = ALWAYS_ACCEPTED_BYTES
+"""A node without free or evictable memory refuses requests above 1 MiB."""
 ATTEMPTS_MAX = 3
 """How often a value is sent if the target loses its buffer, as a failover can cause."""
 TIMEOUT_S = 60.0
@@ -77,9 +79,8 @@ class LargeValueWriter:
             return ValueTooLargeError(f"its name exceeds the target's {limit.setting}: raise that setting")
         if size_bytes <= min(safe_bytes, MEMORY_BYTES_MAX):
             return None
-        chunk_bytes = max(min(safe_bytes // 2, CHUNK_BYTES_MAX), ALWAYS_ACCEPTED_BYTES)
         for _attempt in range(ATTEMPTS_MAX):
-            reply = yield from self._upload(key, ttl_ms, payload, flags, chunk_bytes)
+            reply = yield from self._upload(key, ttl_ms, payload, flags)
             if not (isinstance(reply, ResponseError) and reply.code == "NOCHUNK"):
                 break
         if not isinstance(reply, Exception) and len(payload) > MEMORY_BYTES_MAX:
@@ -106,18 +107,18 @@ class LargeValueWriter:
         return self._limit
 
     def _upload(
-        self, key: bytes, ttl_ms: int, payload: Payload, flags: Sequence[bytes], chunk_bytes: int
+        self, key: bytes, ttl_ms: int, payload: Payload, flags: Sequence[bytes]
     ) -> RequestSteps[object]:
         buffer = buffer_key(key)
         # If this fails, the buffer expires, and the checksum protects against stale chunks.
         discard: Request[Any] = Request((b"UNLINK", buffer), buffer, Access.IDEMPOTENT)
         yield discard, TIMEOUT_S
         reply: object
-        for index, start in enumerate(range(0, len(payload), chunk_bytes)):
+        for index, start in enumerate(range(0, len(payload), CHUNK_BYTES)):
             if self._is_cancelled():
                 reply = TargetError(f"the restore of key {key!r:.100} was cancelled")
                 break
-            chunk = payload[start : start + chunk_bytes]
+            chunk = payload[start : start + CHUNK_BYTES]
             reply = yield (
                 Request((b"RESTORECHUNK", buffer, index, chunk), buffer, Access.IDEMPOTENT),
                 TIMEOUT_S,

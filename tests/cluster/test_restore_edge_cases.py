@@ -93,6 +93,20 @@ def test_undersized_target_evicts_with_a_warning_or_fails_in_isolation(
     assert plain.get("order") == b"paid"
 
 
+def test_matching_key_that_does_not_fit_is_not_reported_as_unmatched(
+    cluster: LocalCluster, slots: Any, plain: Any, tmp_path: Path
+) -> None:
+    slots.set("large", random.Random(1).randbytes(12_000_000))
+    plain.set("order", "paid")
+    run("backup", tmp_path / "backup", "--dir", cluster.directory)
+    slots.set("large", "small")
+    slots.config_set("maxmemory", "8mb")
+    options = ("--match", "large", "--replace", "--yes")
+    done = run("restore", tmp_path / "backup", "--dir", cluster.directory, *options, status=1)
+    assert "out of memory" in done.stderr
+    assert "no key in the backup matches" not in done.stdout
+
+
 def test_replacing_a_large_key_without_free_memory_only_warns(
     cluster: LocalCluster, slots: Any, tmp_path: Path
 ) -> None:

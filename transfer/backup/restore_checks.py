@@ -28,6 +28,7 @@ from pycluster.transfer.backup.target_state import (
     lacks_compression,
 )
 from pycluster.transfer.errors import TargetError, TargetFilledError, TargetFullError
+from pycluster.transfer.snapshot_keys import MEMORY_BYTES_MAX
 
 
 @attrs.define
@@ -155,7 +156,8 @@ class RestoreChecks:
         if state.free_bytes is None or fits_entirely(data, state):
             return ""
         counts = self._count(target)
-        largest_bytes = max(counts.large_sizes, default=0)
+        # A larger value is sent in chunks, and can use the memory of the key that it replaces.
+        largest_bytes = max((size for size in counts.large_sizes if size <= MEMORY_BYTES_MAX), default=0)
         if self._plan.replace and largest_bytes > max(state.free_bytes, state.data_bytes / 2):
             problem = "replacing the largest key may fail with OOM; if it does, delete it or raise maxmemory"
             self._warn(self._plan.name_data_set(data, problem))

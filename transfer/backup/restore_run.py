@@ -147,7 +147,8 @@ class RestoreRun:
             self._report(DELETED_KEYS_NOTE)
         if keys := ", ".join(self.counts.ambiguous_keys):
             self.warnings.append(f"skipped keys that are indistinguishable from cache tags, including {keys}")
-        if plan.patterns and self.counts.processed_count == self.counts.unmatched:
+        is_complete = len(restored) == len(self._targets)
+        if plan.patterns and is_complete and self.counts.processed_count == self.counts.unmatched:
             self._report(
                 f"no key in the backup matches {join_with_and([repr(each) for each in plan.patterns])}"
             )

@@ -51,7 +51,7 @@ class TargetState:
     """The target's state at one point in time.
 
     Attributes:
-        keys: the key count across all databases.
+        keys: the key count across all databases, without the buffers of an interrupted restore.
         free_bytes: the memory left below `maxmemory`, or None if there is no limit.
         data_bytes: the memory of its keys.
         backlog_bytes: how much its replication backlogs can still grow with writes.
@@ -108,7 +108,7 @@ def fetch_target_state(client: Cluster[bytes], slots: int = ALL_SLOTS) -> Target
     free_bytes = [free_memory_bytes(each) for node, each in fields.items() if owners[node] & slots]
     is_limited = all(int(each.get("maxmemory", 0)) for each in fields.values())
     return TargetState(
-        keys=sum(sum(keys_by_database(each).values()) for each in fields.values()),
+        keys=sum(map(_key_count, fields.values())),
         free_bytes=sum(free_bytes) if is_limited else None,
         data_bytes=sum(map(dataset_bytes, fields.values())),
         backlog_bytes=sum(map(_backlog_headroom_bytes, fields.values())),
@@ -119,6 +119,10 @@ def fetch_target_state(client: Cluster[bytes], slots: int = ALL_SLOTS) -> Target
             for node, each in fields.items()
         },
     )
+
+
+def _key_count(fields: Mapping[str, str]) -> int:
+    return max(sum(keys_by_database(fields).values()) - int(fields.get("restore_buffers", 0)), 0)
 
 
 def _history_id(fields: Mapping[str, str]) -> str:

@@ -1,8 +1,8 @@
 //! Enforces `maxmemory` by lazy freeing and eviction.
 //!
 //! The limit applies to everything that the engine has allocated, except transient memory that eviction
-//! cannot reclaim: client buffers, script heaps, and output that is waiting for replicas or the append-only
-//! file. State that outlives a command, such as subscriptions, watched keys and cached scripts, does count.
+//! cannot reclaim: client buffers, restore buffers, script heaps, and output that is waiting for replicas or the
+//! append-only file. State that outlives a command, such as subscriptions, watched keys and cached scripts, does count.
 //!
 //! Eviction blocks the event loop, so the excess caused by lowering the limit is freed in time slices. Memory
 //! that commands and clients have added since the limit was lowered is freed before the next command runs,
@@ -129,10 +129,10 @@ pub(crate) fn record_limit_change(keyspace: &Keyspace, server: &mut Server) {
         (charged_bytes(keyspace, server), 0);
 }
 
-/// Returns the memory in use, excluding client buffers, script heaps and the allowance for compression.
+/// Returns the memory in use, excluding client and restore buffers, script heaps and the allowance for compression.
 #[inline]
 pub fn charged_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
-    keyspace.used_bytes().saturating_sub(transient_bytes(server))
+    keyspace.used_bytes().saturating_sub(transient_bytes(server) + keyspace.restore_buffer_bytes())
 }
 
 #[inline]
@@ -147,9 +147,11 @@ fn transient_bytes(server: &Server) -> u64 {
 #[inline]
 pub fn is_exceeded(keyspace: &Keyspace, server: &Server) -> bool {
     let limit_bytes = server.config.maxmemory;
+    let allowed_bytes = limit_bytes.saturating_add(server.memory.pressure.read_overhead_bytes);
     limit_bytes > 0
-        && charged_bytes(keyspace, server)
-            > limit_bytes.saturating_add(server.memory.pressure.read_overhead_bytes)
+        // The first comparison spares a node below its limit the measurement of the restore buffers.
+        && keyspace.used_bytes().saturating_sub(transient_bytes(server)) > allowed_bytes
+        && charged_bytes(keyspace, server) > allowed_bytes
         && may_evict(server)
 }
 
@@ -281,7 +283,7 @@ pub(crate) fn counted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
 
 /// Returns the bytes in use that do not count towards the limit.
 pub(crate) fn uncounted_bytes(keyspace: &Keyspace, server: &Server) -> u64 {
-    transient_bytes(server) + outgoing_bytes(keyspace, server)
+    transient_bytes(server) + outgoing_bytes(keyspace, server) + keyspace.restore_buffer_bytes()
 }
 
 /// Returns the bytes waiting to be written to replicas, other nodes or files. Evicting keys would only
@@ -327,7 +329,7 @@ pub fn enforce_limit(
     let baseline_bytes = server.memory.pressure.baseline_bytes;
     let start_us = monotonic_us();
     let target_bytes = limit_bytes - (limit_bytes >> HEADROOM_SHIFT).min(HEADROOM_BYTES_MAX);
-    let transient_bytes = transient_bytes(server);
+    let transient_bytes = transient_bytes(server) + keyspace.restore_buffer_bytes();
     let (mut steps, start_bytes) = (0, keyspace.used_bytes());
     let result = loop {
         // Other threads free output at any time. Reading it first errs on the side of not evicting.

@@ -4,4 +4,5 @@ pub mod compression;
 pub mod coordination;
 pub mod memory;
 pub mod rebuild_reserve;
+pub mod restore_buffers;
 pub mod shard;

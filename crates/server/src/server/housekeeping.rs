@@ -231,6 +231,7 @@ impl Core {
     /// Continues the eviction that commands did not have time to finish. Returns true if more remains.
     fn run_eviction_slice(&mut self) -> bool {
         let Self { keyspace, server, evictor } = self;
+        keyspace.prune_restore_buffers();
         memory_limit::update_unevictable_estimate(keyspace, server);
         if server.clients.buffers.may_have_reply_only_values() {
             server.clients.measure_reply_only_values(None);

@@ -114,8 +114,11 @@ impl DatabaseMut<'_> {
         if !self.database.field_deadlines.is_empty() {
             self.unschedule_field_expiry(key);
         }
-        let has_volatile_fields =
-            matches!(&value, NewValue::Object(object) if object.volatile_field_count() > 0);
+        let mut has_volatile_fields = false;
+        if let NewValue::Object(object) = &value {
+            has_volatile_fields = object.volatile_field_count() > 0;
+            self.track_restore_buffer(key);
+        }
         if let NewExpiry::At(_) = expiry {
             self.record_ttl_set(key);
         }
@@ -227,6 +230,7 @@ impl DatabaseMut<'_> {
             && found
         {
             self.record_expiry(key, expiry_ms);
+            self.track_restore_buffer(key);
         }
         found
     }

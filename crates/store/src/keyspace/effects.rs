@@ -53,6 +53,8 @@ pub struct Effects {
     /// Keys that became evictable since a search found no evictable key. `None` while such keys are not
     /// tracked.
     pub(super) new_candidates: Option<Box<NewCandidates>>,
+    /// The databases and names of the restore buffers. May also contain stale entries.
+    pub(super) restore_buffers: Vec<(usize, Box<[u8]>)>,
     /// Log of accesses to sampled keys, if enabled.
     pub access_log: AccessLog,
     pending: Vec<Effect>,

@@ -37,6 +37,7 @@ mod memcached_state;
 mod prefetch;
 mod protection;
 mod protection_state;
+mod restore_buffers;
 mod scheduled_flushes;
 mod segment;
 mod snapshot;
@@ -66,6 +67,7 @@ pub use item::{CasGenerator, Item, ItemState};
 pub use keys::Keys;
 pub use memcached_state::encode_flush_record;
 pub use prefetch::{CACHE_LINE_BYTES, prefetch};
+pub use restore_buffers::{RESTORE_BUFFERS_MAX, is_restore_buffer_key};
 #[cfg(test)]
 pub(crate) use space::KeyspaceStats;
 pub use space::{ExpiryMode, Keyspace};

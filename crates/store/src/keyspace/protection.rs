@@ -1,6 +1,6 @@
 //! Protection from eviction, and the fallback eviction for when nearly all keys are protected.
 //!
-//! Coordination keys and the keys that match `eviction-protect` are protected.
+//! Coordination keys, restore buffers and the keys that match `eviction-protect` are protected.
 //!
 //! Evictors sample keys and give up if all samples are protected. The keyspace is then searched, starting
 //! where the previous search stopped. If the search finds nothing, only keys that are created, given a TTL or
@@ -10,6 +10,7 @@ use pycluster_resp::slot::{SlotIndex, key_slot};
 
 use super::entry::EntryRef;
 use super::protection_state::NewCandidates;
+use super::restore_buffers::is_restore_buffer;
 use super::space::Keyspace;
 use super::value::{HashedKey, ValueType};
 use crate::evict::{
@@ -71,7 +72,9 @@ impl Keyspace {
     /// Whether `entry` is protected from eviction.
     #[inline]
     pub(crate) fn is_protected(&self, entry: EntryRef<'_>) -> bool {
-        self.protection.protected.matches(entry.key()) || self.is_coordination_key(entry)
+        self.protection.protected.matches(entry.key())
+            || self.is_coordination_key(entry)
+            || is_restore_buffer(entry)
     }
 
     /// Whether `entry` is protected by default, as a lock, a rate limit or an unwritten change.

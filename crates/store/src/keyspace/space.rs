@@ -246,6 +246,9 @@ impl Keyspace {
     pub fn swap(&mut self, a: usize, b: usize) {
         self.effects.new_candidates = None;
         self.databases.swap(a, b);
+        for (db, _) in self.effects.restore_buffers.iter_mut().filter(|(db, _)| *db == a || *db == b) {
+            *db = a + b - *db;
+        }
         if a != b {
             // A second swap would bring back old values, whose CAS tokens must not match again.
             self.cas_generator.invalidate_all();

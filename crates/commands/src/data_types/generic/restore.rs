@@ -2,7 +2,7 @@
 
 use pycluster_config::EventClass;
 use pycluster_protocol::{Category, CommandError, Flags, Group, KeyFlags, KeySpec};
-use pycluster_server::limits::{compression, memory as memory_limit};
+use pycluster_server::limits::{compression, memory as memory_limit, restore_buffers};
 use pycluster_store::keyspace::{HashedKey, Item, Keyspace, NewExpiry};
 use pycluster_store::rdb::read::{BuiltValue, LoadOptions, PayloadError, read_payload};
 
@@ -107,9 +107,14 @@ impl<'a> Restoration<'a> {
         Ok(Self { key, db: call.keys.db, options, exists, deadline_ms, is_expired, bytes_max, load })
     }
 
-    /// Lets the value also use `bytes` that the command frees.
-    pub(super) fn allow_more_bytes(&mut self, bytes: u64) {
-        self.bytes_max = self.bytes_max.saturating_add(bytes);
+    /// Applies the limit of RESTOREFROM, which includes the memory of the replaced value.
+    pub(super) fn limit_chunked_value(&mut self, call: &Call<'_>) {
+        if !call.keys.is_replaying() {
+            let replaced = call.keys.keyspace.database(self.db).find(&self.key);
+            let replaced_bytes = replaced.map_or(0, |entry| entry.memory_bytes() as u64);
+            self.bytes_max =
+                restore_buffers::value_bytes_max(call.keys.keyspace, call.server, replaced_bytes);
+        }
     }
 
     /// Stores the decoded value. Returns false if it has already expired.

@@ -2,9 +2,11 @@
 //!
 //! The chunks wait in a *buffer*, which is an ordinary list with a TTL. Replication, the AOF, snapshots and slot
 //! migration therefore carry an unfinished upload like any other key, and an abandoned upload expires.
+//! [`restore_buffers`] limits the memory of both commands, so neither has the flag `DENYOOM`.
 
 use pycluster_config::EventClass;
 use pycluster_protocol::{CommandError, Flags, Group, KeyFlags, KeySpec};
+use pycluster_server::limits::restore_buffers;
 use pycluster_store::collections::list::End;
 use pycluster_store::keyspace::{HashedKey, Keys, Keyspace, ValueType};
 use pycluster_store::rdb::read::{PayloadScan, read_chunked_payload};
@@ -20,7 +22,7 @@ use crate::data_types::list::value::ListRef;
 const BUFFER_TTL_MS: i64 = 10 * 60 * 1_000;
 
 const MISSING_CHUNK_ERROR: CommandError = CommandError::from_static(
-    "NOCHUNK earlier chunks have expired, were evicted or were lost in a failover; send all chunks again",
+    "NOCHUNK earlier chunks have expired, were deleted or were lost in a failover; send all chunks again",
 );
 const UNSUPPORTED_REPLICA_ERROR: CommandError = CommandError::from_static(
     "NOSUPPORT a replica of this node cannot restore a key from chunks; upgrade every host first",
@@ -33,6 +35,7 @@ fn restorechunk(call: &mut Call<'_>) -> CommandResult {
     let index = usize::try_from(call.parse_integer(2)?)
         .map_err(|_| CommandError::from_static("ERR index out of range"))?;
     let (buffer, data) = (call.key(1), call.args.get(3));
+    restore_buffers::check_chunk(&mut call.keys, call.server, &buffer, data.len() as u64)?;
     let mut chunks = ListEdit::open(&mut call.keys, &call.server.config, &buffer)?;
     if index > chunks.len() {
         return Err(MISSING_CHUNK_ERROR);
@@ -58,9 +61,10 @@ fn restorefrom(call: &mut Call<'_>) -> CommandResult {
         return Err(SAME_KEY_ERROR);
     }
     let mut restoration = Restoration::prepare(call)?;
+    // This precedes the scan, whose working memory would count towards the limit.
+    restoration.limit_chunked_value(call);
     let scan = scan_buffer(call, &buffer)?;
     let payload_bytes = scan.total_bytes();
-    restoration.allow_more_bytes(payload_bytes as u64);
 
     // Each chunk is freed as soon as it is parsed, so the node never holds the value twice.
     let (db, now_ms, config) = (call.keys.db, call.now.unix_ms(), &call.server.config);
@@ -105,12 +109,11 @@ fn check_replicas(call: &Call<'_>) -> CommandResult {
 
 pub(super) const TABLE: &[Command] = &[
     Command::new("restorechunk", 4, Group::Generic, restorechunk)
-        .flags(Flags::WRITE.union(Flags::DENYOOM))
+        .flags(Flags::WRITE)
         .with_categories(DANGEROUS_CATEGORIES)
         .keys(&[KeySpec::one(1, KeyFlags::RW.union(KeyFlags::INSERT))])
         .usage("buffer index data")
         .with_docs("9.1.0", "Append a chunk of a DUMP payload to a list that expires in ten minutes."),
-    // The command frees about as much memory as it takes, so it also runs at the memory limit.
     Command::new("restorefrom", -4, Group::Generic, restorefrom)
         .flags(Flags::WRITE)
         .with_categories(DANGEROUS_CATEGORIES)

@@ -51,6 +51,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add_ratio("mem_fragmentation_ratio", ratio(memory.resident, memory.used));
     fields.add("mem_fragmentation_bytes", difference(memory.resident, memory.used));
     fields.add("mem_not_counted_for_evict", uncounted_bytes(subject.keyspace, server));
+    if let count @ 1.. = subject.keyspace.restore_buffer_count() {
+        fields.add("restore_buffers", count);
+    }
     fields.add("mem_replication_backlog", memory.backlog);
     fields.add("mem_total_replication_buffers", memory.backlog + memory.replicas);
     fields.add_all(&["mem_replicas_repl_buffer", "mem_clients_slaves"], memory.replicas);
