@@ -1,15 +1,24 @@
 """Finds every certificate whose expiry would break TLS: the host's own, their issuers and the trusted CAs."""
 
+from __future__ import annotations
+
 import re
 import warnings
 from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
 import attrs
-from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity, read_pem
+from pycluster.runtime.lazy_module import LazyModule
+
+if TYPE_CHECKING:
+    from cryptography import exceptions, x509
+    from cryptography.hazmat.primitives import serialization
+else:
+    # The library takes several megabytes, which a cluster without TLS does not need.
+    exceptions, x509 = LazyModule("cryptography.exceptions"), LazyModule("cryptography.x509")
+    serialization = LazyModule("cryptography.hazmat.primitives.serialization")
 
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
@@ -30,13 +39,13 @@ class Certificate:
     def __str__(self) -> str:
         return f"the certificate {self.parsed.subject.rfc4514_string()!r} in {self.path}"
 
-    def is_issued_by(self, issuer: "Certificate") -> bool:
+    def is_issued_by(self, issuer: Certificate) -> bool:
         """Whether `issuer` has signed this certificate."""
         try:
             self.parsed.verify_directly_issued_by(issuer.parsed)
-        except InvalidSignature:
+        except exceptions.InvalidSignature:
             return False
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except (ValueError, TypeError, exceptions.UnsupportedAlgorithm):
             # The names differ, or the library cannot check this kind of signature.
             return self.parsed.issuer == issuer.parsed.subject
         return True
@@ -96,8 +105,8 @@ def _issuers_of(
 
 
 def _identity(certificate: Certificate) -> tuple[x509.Name, bytes]:
-    key = certificate.parsed.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    return certificate.parsed.subject, key
+    encoding = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    return certificate.parsed.subject, certificate.parsed.public_key().public_bytes(*encoding)
 
 
 def _certificates_in(path: str) -> Iterator[Certificate]:
@@ -107,6 +116,6 @@ def _certificates_in(path: str) -> Iterator[Certificate]:
             with warnings.catch_warnings(action="ignore"):
                 certificate = Certificate(path, x509.load_pem_x509_certificate(pem))
                 _identity(certificate)
-        except (ValueError, x509.InvalidVersion, UnsupportedAlgorithm) as exc:
+        except (ValueError, x509.InvalidVersion, exceptions.UnsupportedAlgorithm) as exc:
             raise CertificateError(f"cannot read the expiry date of a certificate in {path}: {exc}") from exc
         yield certificate

@@ -2,13 +2,10 @@
 
 from collections.abc import Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from pycluster.runtime import clock
+from pycluster.runtime.certificate_chains import Chains, read_chains
 from pycluster.runtime.certificates import CertificateError, TlsFiles
-
-if TYPE_CHECKING:
-    from pycluster.runtime.certificate_chains import Chains
 
 
 def certificate_seconds_left(settings: Mapping[str, str]) -> dict[str, int]:
@@ -27,11 +24,8 @@ def certificate_seconds_left(settings: Mapping[str, str]) -> dict[str, int]:
 
 
 @lru_cache(maxsize=1)
-def _read_chains(files: TlsFiles, _stamps: object) -> "Chains | None":
+def _read_chains(files: TlsFiles, _stamps: object) -> Chains | None:
     """Read the certificates. `_stamps` is part of the cache key, so changed files are read again."""
-    # The library takes several megabytes, which a cluster without TLS does not need.
-    from pycluster.runtime.certificate_chains import read_chains
-
     try:
         files.examine(between_hosts=False)
         return read_chains(files)

@@ -27,6 +27,7 @@ DEFERRED_MODULES = (
     "node.acl_file",
     "node.settings.override_file",
     "node.settings.units",
+    "runtime.certificate_chains",
     "runtime.own_certificate",
     "supervisor.changes.checks.plan_impact",
     "supervisor.changes.commit",

@@ -96,7 +96,7 @@ def predict(saved: State, target: State, options: list[str]) -> State:
         }
         data[port] = attrs.evolve(old, keys=merge(old.keys, keys))
         if not (patterns or is_partial):
-            functions = [merge(each, new.functions[0]) for each in old.functions]
+            functions: list[Mapping[str, str]] = [merge(each, new.functions[0]) for each in old.functions]
             data[port] = DataSet(data[port].keys, functions, merge(old.indexes, new.indexes))
     users = merge(target.users, saved.users) if 0 in ports else {**saved.users, **target.users}
     return State(

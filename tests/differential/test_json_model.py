@@ -165,7 +165,7 @@ def test_commands_match_the_model(send: Callable[..., Any], padding_bytes: int) 
 def test_merge_refuses_to_copy_a_large_value_for_each_nested_match(send: Callable[..., Any]) -> None:
     document = b'{"a":' * 100 + b'"%s"' % (b"x" * 1_000_000) + b"}" * 100
     send("JSON.SET", "doc", "$", document)
-    with pytest.raises(redis.ResponseError, match="too large"):
+    with pytest.raises(redis.ResponseError, match="grow too much at once"):
         send("JSON.MERGE", "doc", "$..a", '{"x":1}')
     assert send("JSON.GET", "doc") == document
 

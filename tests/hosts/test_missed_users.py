@@ -88,7 +88,7 @@ def test_host_that_missed_dropped_tombstones_revives_no_user(lan: Lan, hosts: tu
     assert Session(second, "one").execute("ACL SETUSER eve on >e") == "+OK"
     assert Session(second, "one").execute("CONFIG REWRITE") == "+OK"
     marker = REGISTERED_HOST_PREFIX + second.host_id
-    wait_until(lambda: first.cluster_map.settings.find(marker), "the host to register its users")
+    wait_until(lambda: first.cluster_map.settings.find(marker) is not None, "the host to register its users")
     second.cli.succeed("down")
     wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
     first.cli.succeed("acl", "set", "dan", "on", ">d")
