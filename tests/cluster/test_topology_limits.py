@@ -138,7 +138,7 @@ def test_backup_of_the_largest_map_is_restored(tmp_path: Path) -> None:
     assert len(encode_frame(to_plain(cluster_map))) < FRAME_BYTES_MAX / 2
     extra_node = AddMember(member=attrs.evolve(cluster_map.members[0], node_id=node_id(nodes_count)))
     for change, error in ((extra_host, f"{hosts_count} hosts"), (extra_node, f"{nodes_count} nodes")):
-        same, [(_change, reason)] = apply_changes(cluster_map, [change])  # type: ignore[list-item]
+        same, [(_change, reason)] = apply_changes(cluster_map, [change])
         assert same is cluster_map
         assert f"at most {error}" in reason
 
@@ -147,7 +147,7 @@ def test_backup_of_the_largest_map_is_restored(tmp_path: Path) -> None:
         command_line = CommandLine(cluster.directory)
         error = refusal(command_line, "add-node", f"--count={nodes_count}")
         assert f"at most {nodes_count} nodes" in error
-        client.mset_nonatomic(values)  # type: ignore[arg-type]
+        client.mset_nonatomic(values)
         command_line.succeed("backup", str(backup))
         _split_backup(backup, [" ".join(map(str, shard.slots)) for shard in cluster_map.shards])
         client.flushall()
