@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import attrs
 
 from pycluster.client import Cluster, ResponseError
-from pycluster.client.errors import NoAckError, OutOfMemoryError
+from pycluster.client.errors import NoAckError, OutOfMemoryError, ReadOnlyError
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
@@ -411,6 +411,8 @@ class _PartWorker:
                 self.rejections.append(f"{key!r:.100} ({reply})")
         elif isinstance(reply, NoAckError):
             return TargetError(f"the target's replicas are not acknowledging writes ({reply})")
+        elif isinstance(reply, ReadOnlyError):
+            return TargetError("the target's primary has become a replica, as in a switchover or a restart")
         elif isinstance(reply, ResponseError):
             return TargetError(f"the target rejected key {key!r:.100}: {reply}")
         elif isinstance(reply, Exception):
