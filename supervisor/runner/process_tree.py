@@ -27,6 +27,7 @@ from pycluster.supervisor.processes.relay import RelayManager
 from pycluster.supervisor.processes.shutdown.nodes import (
     enable_save_on_sigterm,
     shut_down_for_restart,
+    shut_down_or_kill,
     shutdown_nosave,
     stop_nodes,
     unsaved_data_message,
@@ -180,14 +181,22 @@ class ProcessTree:
         before, plan = node.identity, node.plan
         if plan is not None and before is not None and before.is_alive():
             node.restart_requested = True
-            shut_down = partial(shut_down_for_restart, is_forced=is_forced)
-            try:
-                await trio.to_thread.run_sync(shut_down, self.directory, self.config, plan)
-            except StartError:
-                node.restart_requested = False
-                raise
-            await self._stop_nodes([node], is_forced=is_forced)
+            if is_forced:
+                await trio.to_thread.run_sync(shut_down_or_kill, self.config, plan, before)
+            else:
+                await self._stop_for_restart(node, plan)
         await self._wait_replaced(node, before)
+
+    async def _stop_for_restart(self, node: Child, plan: NodePlan) -> None:
+        before = node.identity
+        try:
+            await trio.to_thread.run_sync(shut_down_for_restart, self.directory, self.config, plan)
+        except StartError:
+            node.restart_requested = False
+            raise
+        # The next process may have started already.
+        if node.identity == before:
+            await self._stop_nodes([node])
 
     async def restart_bus(self, prepare: Callable[[], None] | None = None) -> None:
         """Restart the bus with the current settings. The nodes keep serving.
@@ -276,10 +285,10 @@ class ProcessTree:
             for helper in self._helpers:
                 tasks.start_soon(helper.stop)
 
-    async def _stop_nodes(self, nodes: Sequence[Child], *, is_forced: bool = False) -> list[str]:
+    async def _stop_nodes(self, nodes: Sequence[Child]) -> list[str]:
         alive = {each.plan.node_id: each.identity for each in nodes if each.plan and each.identity}
         exits = [(each.plan, each, each.exited) for each in nodes if each.plan and each.identity]
-        stop = partial(stop_nodes, self.config, alive, is_forced=lambda: is_forced or self._is_killed)
+        stop = partial(stop_nodes, self.config, alive, is_forced=lambda: self._is_killed)
         # A restart that gives up leaves the node to finish its save.
         problems = await trio.to_thread.run_sync(stop, abandon_on_cancel=True)
         with trio.move_on_after(EXIT_NOTICE_TIMEOUT_S):

@@ -26,6 +26,7 @@ from pycluster.supervisor.processes.process import (
     KILL_TIMEOUT_MS,
     PROGRESS_INTERVAL_MS,
     SAVING_TIMEOUT_MS,
+    STOP_TIMEOUT_MS,
     kill_all,
     terminate_all,
     wait_for_exit,
@@ -129,12 +130,22 @@ def _sigterm_shutdown_options(target: Target) -> list[str]:
     return [option for option in options if option in ("save", "nosave", "now")]
 
 
-def shut_down_for_restart(
-    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, *, is_forced: bool
-) -> None:
+def shut_down_or_kill(config: ClusterConfig, plan: NodePlan, identity: ProcessIdentity) -> None:
+    """Make a node switch over and exit without saving, and kill it if it does not exit. Blocks.
+
+    The node receives no SIGTERM, which would make it save.
+    """
+    identity.send_signal(signal.SIGCONT)
+    target = Target.for_local_node(config, plan)
+    with contextlib.suppress(OSError):
+        execute(target, [("SHUTDOWN", "NOSAVE", "FORCE")], timeout_s=FORCED_SHUTDOWN_TIMEOUT_S)
+    kill_all(wait_for_exit([identity], timeout_ms=STOP_TIMEOUT_MS))
+
+
+def shut_down_for_restart(directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan) -> None:
     """Make a node switch over or save its data, and exit. Blocks.
 
-    `is_forced` makes it exit without writing anything. An unresponsive node is left to `stop_nodes`.
+    An unresponsive node is left to `stop_nodes`.
 
     Raises:
         StartError: the node cannot preserve its data, so it keeps serving.
@@ -142,9 +153,8 @@ def shut_down_for_restart(
     target = Target.for_local_node(config, plan)
     try:
         saves = "save" in _sigterm_shutdown_options(target)
-        options = ["NOSAVE", "FORCE"] if is_forced else ["SAVE"] if saves else []
-        timeout_s = FORCED_SHUTDOWN_TIMEOUT_S if is_forced else SAVING_TIMEOUT_MS // 1_000
-        [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=timeout_s)
+        options = ["SAVE"] if saves else []
+        [reply] = execute(target, [("SHUTDOWN", *options)], timeout_s=SAVING_TIMEOUT_MS // 1_000)
     except OSError:
         return
     if isinstance(reply, hiredis.ReplyError):

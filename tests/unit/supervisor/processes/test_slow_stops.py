@@ -36,8 +36,10 @@ class _Process:
     now_s: int = 0
     killed_s: int | None = None
     pid: int = 0
+    signals: list[signal.Signals] = attrs.Factory(list)
 
     def send_signal(self, signum: signal.Signals) -> bool:
+        self.signals.append(signum)
         if signum == signal.SIGKILL:
             self.killed_s = self.now_s
         return True
@@ -95,6 +97,18 @@ def test_forced_stop_does_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch)
     process = _Process(state="D")
     assert _stop(process, monkeypatch, is_forced=True)
     assert process.killed_s == 15
+
+
+def test_forced_restart_kills_a_responsive_node_without_making_it_save(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    process, execute = _Process({}, "thread in D"), Mock(side_effect=TimeoutError)
+    monkeypatch.setattr(nodes, "execute", execute)
+    monkeypatch.setattr(nodes, "wait_for_exit", lambda identities, **_options: identities)
+    monkeypatch.setattr(nodes, "kill_all", lambda found: [each.send_signal(signal.SIGKILL) for each in found])
+    nodes.shut_down_or_kill(CONFIG, CONFIG.nodes[0], cast(ProcessIdentity, process))
+    assert [each.args[1] for each in execute.call_args_list] == [[("SHUTDOWN", "NOSAVE", "FORCE")]]
+    assert process.signals == [signal.SIGCONT, signal.SIGKILL]
 
 
 def test_down_waits_for_a_supervisor_whose_disk_has_stalled(
