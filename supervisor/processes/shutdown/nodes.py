@@ -74,6 +74,8 @@ def stop_nodes(
             on_progress()
         for plan, reply in zip(list(waiting), probe_nodes(config, waiting), strict=True):
             identity, now_ms = waiting[plan], clock.monotonic_ms()
+            if not identity.is_alive():
+                continue
             is_saving = reply is not None and reply.is_saving
             awaits_replicas = reply is not None and reply.awaits_replicas
             if reply and reply.problems.disk and not (is_saving or awaits_replicas or plan in retried):

@@ -8,6 +8,8 @@ RESPONSIVE_TIMEOUT_MS = 45_000
 """The deadline for a node that still replies. It exceeds the sum of the node's own timeouts for a switchover,
 all of which expire before its save if the disk of a bus has stalled.
 """
+CHECK_INTERVAL_MAX_MS = STOP_TIMEOUT_MS // 3
+"""The most that one check counts. A probe may span a disk stall, and sees only the state after it."""
 
 
 @attrs.define
@@ -27,7 +29,7 @@ class StopDeadline:
             starved_ms: How long the node has waited for a CPU since the previous check.
             now_ms: The monotonic time.
         """
-        elapsed_ms = max(now_ms - self._last_check_ms - starved_ms, 0)
+        elapsed_ms = min(max(now_ms - self._last_check_ms - starved_ms, 0), CHECK_INTERVAL_MAX_MS)
         self._last_check_ms = now_ms
         self._idle_ms = 0 if is_busy else self._idle_ms + elapsed_ms
         self._silent_ms = 0 if is_busy or is_responsive else self._silent_ms + elapsed_ms

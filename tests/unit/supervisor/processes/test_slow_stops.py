@@ -33,6 +33,7 @@ class _Process:
     info: Mapping[str, str] | None = None
     state: str = "S"
     exit_s: int = HOUR_S
+    probe_s: int = 0
     now_s: int = 0
     killed_s: int | None = None
     pid: int = 0
@@ -43,6 +44,9 @@ class _Process:
         if signum == signal.SIGKILL:
             self.killed_s = self.now_s
         return True
+
+    def is_alive(self) -> bool:
+        return self.now_s < self.exit_s
 
     def sched_times_ms(self) -> tuple[int, int]:
         return 1, 1
@@ -62,11 +66,14 @@ def _stop(process: _Process, monkeypatch: pytest.MonkeyPatch, *, is_forced: bool
         process.now_s += timeout_ms // 1_000
         return [] if process.now_s >= process.exit_s else list(identities)
 
-    reply = None if process.info is None else NodeInfo(info=process.info)
+    def probe_nodes(_config: object, plans: Iterable[object]) -> list[NodeInfo | None]:
+        process.now_s += process.probe_s
+        return [None if process.info is None else NodeInfo(info=process.info) for _ in plans]
+
     monkeypatch.setattr(clock, "monotonic_ms", lambda: 1_000 * process.now_s)
     monkeypatch.setattr(nodes, "wait_for_exit", wait_for_exit)
     monkeypatch.setattr(nodes, "kill_all", lambda _identities: process.send_signal(signal.SIGKILL))
-    monkeypatch.setattr(nodes, "probe_nodes", lambda _config, plans: [reply for _ in plans])
+    monkeypatch.setattr(nodes, "probe_nodes", probe_nodes)
     running = {CONFIG.nodes[0].node_id: cast(ProcessIdentity, process)}
     return nodes.stop_nodes(CONFIG, running, is_forced=lambda: is_forced)
 
@@ -91,6 +98,19 @@ def test_node_that_makes_no_progress_is_killed(
     process = _Process(info)
     assert _stop(process, monkeypatch) == [f"{CONFIG.nodes[0].name} did not exit in time and was killed"]
     assert process.killed_s == killed_s
+
+
+@pytest.mark.parametrize(
+    ("probe_s", "exit_s"),
+    [(24, 25), (24, 26), (4, 15)],
+    ids=["after a stall", "still exiting", "at the deadline"],
+)
+def test_node_that_exits_around_a_slow_probe_is_not_killed(
+    probe_s: int, exit_s: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process = _Process(exit_s=exit_s, probe_s=probe_s)
+    assert _stop(process, monkeypatch) == []
+    assert process.killed_s is None
 
 
 def test_forced_stop_does_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
