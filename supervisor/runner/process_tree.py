@@ -185,7 +185,7 @@ class ProcessTree:
                 await trio.to_thread.run_sync(shut_down_or_kill, self.config, plan, before)
             else:
                 await self._stop_for_restart(node, plan)
-        await self._wait_replaced(node, before)
+        await self.wait_replaced(node, before)
 
     async def _stop_for_restart(self, node: Child, plan: NodePlan) -> None:
         before = node.identity
@@ -208,7 +208,7 @@ class ProcessTree:
         if before is not None:
             self.bus.restart_requested = True
             await trio.to_thread.run_sync(stop_all, [before])
-        await self._wait_replaced(self.bus, before)
+        await self.wait_replaced(self.bus, before)
         if had_lease:
             await wait_for_lease_renewal(self.directory)
 
@@ -222,7 +222,8 @@ class ProcessTree:
             return []
         return [f"the bus is still not serving {BUS_RESTART_TIMEOUT_S} s after its restart"]
 
-    async def _wait_replaced(self, each: Child, before: ProcessIdentity | None) -> None:
+    async def wait_replaced(self, each: Child, before: ProcessIdentity | None) -> None:
+        """Wait until a process other than `before` serves. Raises `StartError` if the child is removed."""
         while not each.serving.is_set() or each.identity in (None, before):
             if each.removed.is_set():
                 raise StartError(f"{each.name} has left the cluster")

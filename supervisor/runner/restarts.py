@@ -72,8 +72,10 @@ class NodeRestarter:
                 a replica lacks a setting or has stopped building its search indexes, a required quorum is
                 missing, the disk has stalled, or the node does not come back.
         """
+        node = self._tree.config.find_node(name)
+        process_at_request = self._child_of(node).identity
         # Outside the lock, so that a forced restart does not queue behind a wait for the disk.
-        stalled = await self._check_disks(self._tree.config.find_node(name), is_forced=is_forced)
+        stalled = await self._check_disks(node, is_forced=is_forced)
         async with self._lock:
             node = self._tree.config.find_node(name)
             child = self._child_of(node)
@@ -85,7 +87,11 @@ class NodeRestarter:
             # The node may have to save its data and then load it again.
             timeout_s, process = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000, child.identity
             with trio.move_on_after(STALLED_KILL_TIMEOUT_S if stalled else timeout_s) as scope:
-                await self._tree.restart(child, is_forced=is_forced)
+                if process_at_request in (None, process):
+                    await self._tree.restart(child, is_forced=is_forced)
+                else:
+                    # The node has restarted since this request, for example because of a forced restart.
+                    await self._tree.wait_replaced(child, process_at_request)
             if scope.cancelled_caught and stalled:
                 raise StartError(
                     f"{node.name} was stopped, and restarts once the disk of {stalled} completes writes again"
