@@ -69,7 +69,7 @@ class PersistenceTracker:
     async def _wait_for_save(self, turns: TurnNotifier) -> None:
         """Wait for a running save, whose snapshot is obsolete too if it began with persistence."""
         if self._engine.is_saving:
-            await turns.wait_until(lambda: not self._engine.is_saving or has_persistence(self._engine))
+            await turns.wait_for_disk(lambda: not self._engine.is_saving or has_persistence(self._engine))
         self._had_persistence = is_written_with_persistence(self._snapshot)
 
     def _move_files(self) -> list[Path]:

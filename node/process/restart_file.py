@@ -52,7 +52,7 @@ class RestartFile:
         # A thread could delete or replace a newer snapshot, so these calls block the event loop.
         try:
             if settings["appendonly"] == "yes":
-                await self._turns.wait_until(lambda: not self._engine.is_aof_base_missing)
+                await self._turns.wait_for_disk(lambda: not self._engine.is_aof_base_missing)
                 self._path.unlink()
             elif settings["save"] and self._engine.replication()["role"] == "primary":
                 # Reuse the file as the regular RDB file instead of saving again.

@@ -270,7 +270,7 @@ class Shutdown:
             return True
         log.info("completing the append-only file before shutdown")
         self._engine.begin_final_rewrite()
-        await self._turns.wait_until(lambda: not self._engine.is_rewriting)
+        await self._turns.wait_for_disk(lambda: not self._engine.is_rewriting)
         if self._engine.is_aof_base_missing:
             self._engine.resume_writes("shutdown")
         return not self._engine.is_aof_base_missing
@@ -290,7 +290,7 @@ class Shutdown:
             self._is_saving = True
         while self._engine.is_saving and is_needed():
             with trio.move_on_after(POLL_INTERVAL_S):
-                await self._turns.wait_until(lambda: not self._engine.is_saving)
+                await self._turns.wait_for_disk(lambda: not self._engine.is_saving)
         if self._engine.is_saving:
             log.info("the entire cluster is stopping, so the save is no longer needed")
             return True

@@ -4,6 +4,8 @@ from collections.abc import Callable
 
 import trio
 
+DISK_POLL_INTERVAL_S = 0.01
+
 
 class TurnNotifier:
     """Wakes the tasks that are waiting for the engine's next event-loop iteration."""
@@ -28,3 +30,12 @@ class TurnNotifier:
             if self._next is None:
                 self._next = trio.Event()
             await self._next.wait()
+
+    @staticmethod
+    async def wait_for_disk(predicate: Callable[[], bool]) -> None:
+        """Wait until a predicate that depends on disk I/O is true, by polling.
+
+        Waking a task causes another iteration, so `wait_until` would busy-loop throughout a disk stall.
+        """
+        while not predicate():  # noqa: ASYNC110 - the engine has no event for these conditions
+            await trio.sleep(DISK_POLL_INTERVAL_S)

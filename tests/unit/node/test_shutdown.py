@@ -104,6 +104,19 @@ def test_primary_without_a_replica_saves_a_restart_file_even_without_save_points
     )
 
 
+async def test_stalled_save_is_not_checked_after_every_iteration(autojump_clock: MockClock) -> None:
+    """Each such check would cause another iteration, which is a busy loop."""
+    engine, turns = FakeEngine(is_saving=True), TurnNotifier()
+    shutdown = Shutdown(engine, turns)
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(shutdown.begin, ShutdownRequest(save=True))
+        await trio.sleep(1.05)
+        observed = (engine.saved, turns.has_waiters, shutdown.may_exit.is_set())
+        engine.is_saving = False
+    assert observed == ([None], False, False)
+    assert shutdown.may_exit.is_set()
+
+
 def test_nothing_is_saved_after_a_switchover() -> None:
     engine = FakeEngine()
     cluster = FakeCluster(engine, problem="")
