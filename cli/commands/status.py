@@ -255,7 +255,9 @@ def status_text(
     columns = (*COLUMNS, *replication, *history, *limits, *compression, *USAGE_COLUMNS)
     problems = [*format_findings(findings)]
     if report.outage and not any(each.kind in ("quorum", "removed") for each in findings):
-        problems.append(report.outage)
+        # `recover` would split a cluster whose hosts only appear unreachable to a throttled bus.
+        is_throttled = any(each.kind == "cpu-quota" and each.where == "CPU" for each in findings)
+        problems.append(report.outage.partition(". ")[0] if is_throttled else report.outage)
     if not any(each.kind in ("waits", "no-owner") for each in findings):
         # The bus reports these even if the checks cannot read the cluster map.
         problems += map(str, report.waits)

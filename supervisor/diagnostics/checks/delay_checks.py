@@ -7,7 +7,7 @@ from pycluster.cluster.map.cluster_map import HostRecord
 from pycluster.cluster.messages.delays import SLOW_DISK_MS, DelayedNode
 from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy
 from pycluster.supervisor.configuration.cgroups import cpu_throttling
-from pycluster.supervisor.diagnostics.checks.context import CheckContext
+from pycluster.supervisor.diagnostics.checks.context import ISOLATION, CheckContext
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.wording import join_with_and
 
@@ -19,11 +19,14 @@ CPU_DELAY_MS_MIN = 900
 """Per second. A machine that is merely busy stays below this."""
 QUOTA_SAMPLE_S = 0.5
 QUOTA_THROTTLED_RATIO_MIN = 0.5
+BUS_QUOTA = "quota of the local bus"
+"""The key for a throttled bus in `Finding.explains` and `Finding.symptom_of`."""
 
 _DISK_REMEDY = Remedy(
     "reduce other I/O on that disk, raise its IOPS and throughput limits, or replace it; do not restart the "
     "processes, which continue when the disk does"
 )
+_QUOTA_REMEDY = Remedy("raise or remove the CPU limit of the container or the systemd unit")
 
 
 def delay_of(node_id: str) -> str:
@@ -98,20 +101,39 @@ def check_cpu_quota(host: HostState, cluster: CheckContext) -> Iterator[Finding]
     delayed = cluster.bus.delayed if cluster.bus else ()
     nodes = [each for each in delayed if each.delays.cpu_delay_ms and each.node_id in host.nodes]
     pids = {each.node_id: host.nodes[each.node_id].identity.pid for each in nodes}
-    before = {key: cpu_throttling(pid) for key, pid in pids.items()}
-    if not any(each.periods for each in before.values()):
-        return
-    time.sleep(QUOTA_SAMPLE_S)
-    ratios = {key: cpu_throttling(pid).ratio_since(before[key]) for key, pid in pids.items()}
-    if throttled := [each for each in nodes if ratios[each.node_id] >= QUOTA_THROTTLED_RATIO_MIN]:
+    keys = _throttled_by_quota(pids)
+    if throttled := [each for each in nodes if each.node_id in keys]:
         yield Finding(
             "cpu-quota",
             "CPU",
             f"is throttled by a cgroup's quota ({_describe_cpu_delay(cluster, throttled)})",
-            Remedy("raise or remove the CPU limit of the container or the systemd unit"),
+            _QUOTA_REMEDY,
             cluster.impact(*_ids(throttled), operations="the latency"),
             explains=(*_symptoms(throttled), *(f"quota of {key}" for key in _ids(throttled))),
         )
+
+
+def check_bus_quota(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
+    """Report a CPU quota as the cause of failed bus links. A throttled bus may report no delays. Blocks."""
+    if host.bus and _throttled_by_quota({"bus": host.bus.pid}):
+        yield Finding(
+            "cpu-quota",
+            "CPU",
+            "is throttled by a cgroup's quota (it delays the bus, so other hosts may appear unreachable)",
+            _QUOTA_REMEDY,
+            explains=(ISOLATION, BUS_QUOTA),
+            symptom_of=tuple(f"quota of {key}" for key in cluster.names),
+        )
+
+
+def _throttled_by_quota(pids: Mapping[str, int]) -> set[str]:
+    """Return the keys of the processes that a cgroup's quota throttles now. Blocks."""
+    before = {key: cpu_throttling(pid) for key, pid in pids.items()}
+    if not any(each.periods for each in before.values()):
+        return set()
+    time.sleep(QUOTA_SAMPLE_S)
+    ratios = {key: cpu_throttling(pid).ratio_since(before[key]) for key, pid in pids.items()}
+    return {key for key, ratio in ratios.items() if ratio >= QUOTA_THROTTLED_RATIO_MIN}
 
 
 def _describe_cpu_delay(cluster: CheckContext, nodes: Sequence[DelayedNode]) -> str:

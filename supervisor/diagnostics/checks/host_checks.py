@@ -15,6 +15,7 @@ from pycluster.runtime.bind import is_foreign_ip
 from pycluster.shared_state.join_files import read_probation
 from pycluster.shared_state.lease_page import RECENT_EXPIRIES_MAX, read_expiries
 from pycluster.supervisor.diagnostics.checks.context import ISOLATION, CheckContext, address_of
+from pycluster.supervisor.diagnostics.checks.delay_checks import BUS_QUOTA, check_bus_quota
 from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter, remote_host_remedy
 from pycluster.supervisor.diagnostics.hosts import (
     REMOVED_PROBLEM,
@@ -42,6 +43,8 @@ def check_hosts(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     disconnected = host.versions.problems if outage and host.versions else ()
     recover = cluster.format_cmd(recover_subcommand(state.committed_map, disconnected))
     findings = [*check_addresses(host, cluster.format_cmd, is_cut_off=outage is not None)]
+    if outage or any(each.is_unreachable for each in host.peers.values()):
+        findings += check_bus_quota(host, cluster)
     for peer in host.hosts:
         if peer.host_id != state.host_id:
             ids = tuple(each.node_id for each in state.committed_map.members if each.host_id == peer.host_id)
@@ -70,7 +73,12 @@ def check_hosts(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
         remedy = Remedy("wait for the election or the upgrade, or restore the links between the hosts")
         is_connected = not any(each.is_unreachable for each in replies)
         yield Finding(
-            "coordinator", "this host", problem, remedy, symptom_of=("quorum",), is_note=is_connected
+            "coordinator",
+            "this host",
+            problem,
+            remedy,
+            symptom_of=("quorum", BUS_QUOTA),
+            is_note=is_connected,
         )
 
 
@@ -83,7 +91,10 @@ def _check_peer(
     if reply and reply.is_unreachable and (cause := _link_cause(peer, reply.problem, has_replies)):
         kind, problem, action = cause
         problem = f"{problem}: {reply.problem}"
-        yield Finding(kind, where, problem, Remedy(action), affects, explains=(*ids, ISOLATION))
+        causes = (BUS_QUOTA,) if kind == "bus-port" else ()
+        yield Finding(
+            kind, where, problem, Remedy(action), affects, explains=(*ids, ISOLATION), symptom_of=causes
+        )
     elif peer.is_fenced:
         remedy = Remedy(
             f"start that host with `{program_name()} up --detach` or `{program_name()} witness`, or repair "

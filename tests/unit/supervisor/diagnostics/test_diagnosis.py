@@ -22,7 +22,8 @@ from pycluster.cluster.messages.findings import Finding, FindingsReply, Remedy, 
 from pycluster.cluster.messages.local import ShardWait, decode, encode
 from pycluster.cluster.messages.settings import SettingsReply
 from pycluster.cluster.view import Health
-from pycluster.supervisor.diagnostics.checks import host_checks, resource_checks
+from pycluster.supervisor.configuration.cgroups import CpuThrottling
+from pycluster.supervisor.diagnostics.checks import delay_checks, host_checks, resource_checks
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.host_checks import check_hosts
 from pycluster.supervisor.diagnostics.checks.process_checks import check_exits, check_processes
@@ -34,7 +35,7 @@ from pycluster.supervisor.diagnostics.checks.resource_checks import (
 )
 from pycluster.supervisor.diagnostics.checks.setting_checks import check_settings_lag
 from pycluster.supervisor.diagnostics.diagnosis import rank
-from pycluster.supervisor.diagnostics.outage import BUS_DOWN
+from pycluster.supervisor.diagnostics.outage import BUS_DOWN, Outage
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.node_info import NodeInfo
 from pycluster.supervisor.monitoring.report.report import ClusterReport
@@ -155,6 +156,22 @@ def test_lost_quorum_explains_the_missing_reports(tmp_path: Path, monkeypatch: p
     errors = {each.node_id: "refused" for each in VIEW.nodes}
     cluster = cluster_with(config=attrs.evolve(CONFIG, nodes=()), replies={}, errors=errors)
     assert [each.kind for each in rank(check_hosts(host, cluster))] == ["quorum"]
+
+
+@pytest.mark.parametrize("is_throttled", [True, False])
+def test_cpu_quota_of_the_bus_replaces_the_advice_to_recover(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_throttled: bool
+) -> None:
+    samples = [CpuThrottling(105, 90 + 5 * is_throttled), CpuThrottling(100, 90)]
+    monkeypatch.setattr(delay_checks, "cpu_throttling", lambda _pid: samples.pop())
+    monkeypatch.setattr(delay_checks, "QUOTA_SAMPLE_S", 0)
+    monkeypatch.setattr(host_checks, "find_outage", lambda _directory: Outage("No quorum. Run `recover`"))
+    host = witness_with(FindingsReply(problem="timed out", is_unreachable=True), tmp_path)
+    errors = {each.node_id: "timed out" for each in VIEW.nodes}
+    cluster = cluster_with(config=attrs.evolve(CONFIG, nodes=()), replies={}, errors=errors)
+    findings = rank(check_hosts(host, cluster))
+    assert [each.kind for each in findings] == (["cpu-quota", "quorum"] if is_throttled else ["quorum"])
+    assert ("recover" in "".join(format_findings(findings))) != is_throttled
 
 
 def test_replica_affects_writes_if_its_shard_lacks_acknowledgements() -> None:
