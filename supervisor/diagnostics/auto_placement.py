@@ -11,6 +11,7 @@ from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.placement.assessment import describe_weaknesses
 from pycluster.cluster.placement.messages import PlacementState
 from pycluster.cluster.placement.progress import slots_to_move
+from pycluster.supervisor.diagnostics.checks.delay_checks import is_bus_throttled
 from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
 from pycluster.supervisor.diagnostics.fault_tolerance import weakness_note
 from pycluster.supervisor.diagnostics.hosts import recover_subcommand
@@ -89,11 +90,16 @@ def placement_report(host: HostState) -> PlacementReport | None:
         report = report_of(local_client(host.directory, timeout_s=QUERY_TIMEOUT_S).query(), failed)
     except SupervisorError as exc:
         report = attrs.evolve(_report_of_map(host.state.committed_map), waits_for=f"the coordinator ({exc})")
-    undrained = describe_undrained_hosts(
-        host.state.committed_map,
-        {} if host.versions is None else host.versions.problems,
-        is_pod="KUBERNETES_SERVICE_HOST" in os.environ,
+    undrained = tuple(
+        describe_undrained_hosts(
+            host.state.committed_map,
+            {} if host.versions is None else host.versions.problems,
+            is_pod="KUBERNETES_SERVICE_HOST" in os.environ,
+        )
     )
+    if undrained and is_bus_throttled(host):
+        # Running hosts appear to be down to a throttled bus, and `recover` would split the cluster.
+        return report
     return attrs.evolve(report, notes=(*undrained, *report.notes))
 
 

@@ -115,7 +115,7 @@ def check_cpu_quota(host: HostState, cluster: CheckContext) -> Iterator[Finding]
 
 def check_bus_quota(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Report a CPU quota as the cause of failed bus links. A throttled bus may report no delays. Blocks."""
-    if host.bus and _throttled_by_quota({"bus": host.bus.pid}):
+    if is_bus_throttled(host):
         yield Finding(
             "cpu-quota",
             "CPU",
@@ -124,6 +124,11 @@ def check_bus_quota(host: HostState, cluster: CheckContext) -> Iterator[Finding]
             explains=(ISOLATION, BUS_QUOTA),
             symptom_of=tuple(f"quota of {key}" for key in cluster.names),
         )
+
+
+def is_bus_throttled(host: HostState) -> bool:
+    """Return whether a cgroup's quota throttles this host's bus now. Blocks."""
+    return host.bus is not None and bool(_throttled_by_quota({"bus": host.bus.pid}))
 
 
 def _throttled_by_quota(pids: Mapping[str, int]) -> set[str]:

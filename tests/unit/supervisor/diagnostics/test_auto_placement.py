@@ -1,6 +1,7 @@
 """The checks that the command line makes before automatic placement moves anything."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import attrs
 import click
@@ -20,6 +21,7 @@ from pycluster.supervisor.changes.options.host_options import HostOptions
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.procedure import plan_options
+from pycluster.supervisor.diagnostics import auto_placement
 from pycluster.supervisor.diagnostics.auto_placement import PlacementReport, check_replica_counts
 from pycluster.supervisor.directory.bus_state import load_cluster_map, write_initial_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -185,3 +187,17 @@ def test_ack_warning_counts_the_declared_replicas(replicas: int, tmp_path: Path)
         with click.Context(click.Command("up")):
             notes = config_warnings(tmp_path, plan.config, given, seen)
         assert any("the only replica" in note for note in notes) == (replicas == 1)
+
+
+@pytest.mark.parametrize(("is_throttled", "notes"), [(False, ("run recover",)), (True, ())])
+def test_throttled_host_does_not_advise_recover(
+    monkeypatch: pytest.MonkeyPatch, is_throttled: bool, notes: tuple[str, ...]
+) -> None:
+    host = Mock()
+    host.state.committed_map.hosts_by_id = {host.state.host_id: None}
+    report = auto_placement.PlacementReport(replicas=1, replicas_min=0, is_done=True, draining=())
+    monkeypatch.setattr(auto_placement, "local_client", Mock())
+    monkeypatch.setattr(auto_placement, "report_of", Mock(return_value=report))
+    monkeypatch.setattr(auto_placement, "describe_undrained_hosts", Mock(return_value=["run recover"]))
+    monkeypatch.setattr(auto_placement, "is_bus_throttled", lambda _host: is_throttled)
+    assert auto_placement.placement_report(host) == attrs.evolve(report, notes=notes)
