@@ -24,8 +24,8 @@ KEYSPACE_LAYERS = (
     # The view that commands use.
     "keys edit extension",
     # Operations on the entire keyspace.
-    "expire_fields expire expire_local snapshot_walk defragment protection memcached_state indexing",
-    "coordination_meter state_fields compression",
+    "expire_fields expire expire_local snapshot_walk defragment restore_buffers protection",
+    "memcached_state indexing coordination_meter state_fields compression",
 )
 KEYSPACE_ORDER = " ".join(KEYSPACE_LAYERS).split()
 # Copy-on-write is mutually recursive: the store passes removed entries and tables to the snapshot, which
