@@ -15,7 +15,7 @@ from pycluster.cluster.view import NodeId, ShardId
 
 
 class RedundancyCheck:
-    """S10: when a node leaves a shard, the nodes that have received the shard's data provide the same
+    """S13: when a node leaves a shard, the nodes that have received the shard's data provide the same
     redundancy as before, or the required one. Slots move only to a shard with as many copies.
     """
 
@@ -52,14 +52,14 @@ class RedundancyCheck:
                 floor = _redundancy(before, self._reliable_members(before, shard.shard_id)).capped(required)
                 if not remaining.covers(floor):
                     raise InvariantViolationError(
-                        f"S10: version {after.version} leaves a shard with {remaining} instead of {floor}"
+                        f"S13: version {after.version} leaves a shard with {remaining} instead of {floor}"
                     )
             gained = to_bitset(shard.slots) & ~to_bitset(known.slots)
             for source in before.shards if gained else ():
                 had = len(self._reliable_members(before, source.shard_id))
                 if gained & to_bitset(source.slots) and remaining.copies < min(had, copies):
                     raise InvariantViolationError(
-                        f"S10: version {after.version} moves slots from {had} copies to {remaining.copies}"
+                        f"S13: version {after.version} moves slots from {had} copies to {remaining.copies}"
                     )
 
     def _copies(self, cluster_map: ClusterMap, shard_id: ShardId) -> list[MemberRecord]:
