@@ -1,4 +1,4 @@
-"""Links in the documentation point to existing files and headings, and every page is reachable."""
+"""Links in the documentation point to existing files and headings, and the index links every page."""
 
 import re
 from pathlib import Path
@@ -7,12 +7,14 @@ import pytest
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 README = CHECKOUT / "README.md"
+INDEX = CHECKOUT / "docs" / "index.md"
 PAGES = sorted((CHECKOUT / "docs").rglob("*.md"))
 DOCUMENTS = [
     README,
     CHECKOUT / "examples/shop/README.md",
     CHECKOUT / "CHANGELOG.md",
     CHECKOUT / "CONTRIBUTING.md",
+    CHECKOUT / "SECURITY.md",
     *sorted((CHECKOUT / "bench").glob("*.md")),
     *PAGES,
 ]
@@ -43,7 +45,7 @@ def _anchors(document: Path) -> set[str]:
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(CHECKOUT)))
 def test_links_point_to_existing_files_and_headings(document: Path) -> None:
     links = _relative_links(document)
-    assert links or document.name not in ("README.md", "CHANGELOG.md")
+    assert links or document.name not in ("README.md", "CHANGELOG.md", "SECURITY.md")
     assert [link for link in links if not _target(document, link).exists()] == []
     anchored = [link for link in links if "#" in link]
     assert [
@@ -61,13 +63,11 @@ def test_repository_paths_in_the_internals_exist(page: Path) -> None:
     assert [path for path in tracked if not any(CHECKOUT.glob(path.rstrip("/")))] == []
 
 
-def test_every_page_is_reachable_from_the_readme() -> None:
+def test_readme_links_the_index_and_the_index_links_every_page() -> None:
     """GitHub has no navigation, so links must lead to every page."""
-    reached = [README]
-    for document in reached:
-        targets = {_target(document, link) for link in _relative_links(document)}
-        reached += targets.intersection(PAGES).difference(reached)
-    assert set(PAGES) - set(reached) == set()
+    assert INDEX in {_target(README, link) for link in _relative_links(README)}
+    linked = {_target(INDEX, link) for link in _relative_links(INDEX)}
+    assert set(PAGES) - linked == {INDEX}
 
 
 def test_package_description_has_no_relative_links() -> None:
