@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 import redis
-from replication.proxy import Proxy
 from support.backups import address, succeed
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
 from support.forked_commands import ForkedCommand
 from support.ports import free_port
 from support.programs import require_program
 from support.real_server import server
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 from pycluster.client import Address
@@ -57,13 +57,13 @@ def test_backup_counts_keys_of_a_migrating_slot_once(tmp_path: Path) -> None:
 
 
 def test_backup_reconnects_after_a_disconnect_mid_transfer(tmp_path: Path) -> None:
-    with server(require_program("redis-server"), tmp_path) as source, Proxy() as proxy:
+    with server(require_program("redis-server"), tmp_path) as source, TcpProxy() as proxy:
         source.set("large", "x" * 3_000_000)
         source.config_set("rdbcompression", "no")
-        proxy.target = source.connection_pool.connection_kwargs["port"]
-        proxy.cut_after(1_000_000)
+        proxy.target_port = source.connection_pool.connection_kwargs["port"]
+        proxy.cut("reply", 1_000_000)
         succeed("backup", str(tmp_path / "backup"), "--from", f"127.0.0.1:{proxy.port}")
-        assert proxy.bytes_to_client > 3_000_000
+        assert proxy.reply_bytes > 3_000_000
         assert check_rdb(tmp_path / "backup" / "server.rdb")["types"]["string"] == 1
 
 

@@ -11,7 +11,6 @@ import pytest
 import redis
 import trio
 from differential.server import oracle_binary
-from replication.proxy import Proxy
 from support.certificates import Authority
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.every_type import assert_equal, fill
@@ -21,6 +20,7 @@ from support.ports import free_port
 from support.processes import running
 from support.programs import require_program
 from support.real_server import server
+from support.tcp_proxy import TcpProxy
 from support.tiers import LOAD_PAUSE_S
 from support.waiting import attempts_until_timeout, wait_until
 
@@ -279,16 +279,19 @@ def test_import_resumes_after_a_disconnect(
     tmp_path: Path, cluster: LocalCluster, target: Any, backlog: str, resyncs: int
 ) -> None:
     """The source does a partial resync, or a full one if its backlog was overrun."""
-    with server(str(oracle_binary()), tmp_path, "--repl-backlog-size", backlog) as source, Proxy() as proxy:
+    with (
+        server(str(oracle_binary()), tmp_path, "--repl-backlog-size", backlog) as source,
+        TcpProxy() as proxy,
+    ):
         fill(source)
-        proxy.target = source.connection_pool.connection_kwargs["port"]
+        proxy.target_port = source.connection_pool.connection_kwargs["port"]
         with following_import(f"redis://127.0.0.1:{proxy.port}", cluster, tmp_path / "output"):
-            proxy.target = 0
-            proxy.cut()
+            proxy.target_port = 0
+            proxy.close_connections()
             source.delete("large", *(f"string:{number}" for number in range(100)))
             for number in range(100):
                 source.set(f"new:{number}", "x" * 1_000)
-            proxy.target = source.connection_pool.connection_kwargs["port"]
+            proxy.target_port = source.connection_pool.connection_kwargs["port"]
             wait_until(lambda: target.get("new:99") is not None, "the import's resync")
         assert source.info("stats")["sync_full"] == 1 + resyncs
         assert_equal(source, target)

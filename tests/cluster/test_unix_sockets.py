@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 import anyio
 import pytest
 import redis
-from replication.proxy import Proxy
 from support.cluster_state import complete_report
 from support.command_line import CommandLine
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 from pycluster.client import Address, AsyncCluster, Cluster
@@ -201,8 +201,8 @@ def test_plain_port_socket_follows_the_primary_after_failover(cluster: LocalClus
 
 
 def test_clients_do_not_bypass_a_proxy(cluster: LocalCluster) -> None:
-    with Proxy() as proxy:
-        proxy.target = cluster.address[1]
+    with TcpProxy() as proxy:
+        proxy.target_port = cluster.address[1]
         with Cluster("127.0.0.1", proxy.port, password=PASSWORD) as client:
             assert client_address(client, proxy.port).startswith(b"127.0.0.1:")
 

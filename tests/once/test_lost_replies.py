@@ -7,12 +7,12 @@ from contextlib import nullcontext
 
 import pytest
 import redis
-from client_servers.cutting_proxy import CuttingProxy
 from client_servers.scripted import ScriptedServer
 from client_servers.shells import SHELLS, run
 from client_servers.timeouts import long_default_timeouts  # noqa: F401
 from support.accelerator import both_implementations
 from support.forks import FORKS
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, ConnectionFailedError, ConnectionLostError, PipelineError
@@ -40,7 +40,7 @@ def admin(running_server):
 @pytest.fixture
 def proxy(running_server, admin, monkeypatch):
     monkeypatch.setattr(redirects, "backoff_ms", lambda step, rng: 0)
-    with CuttingProxy(running_server.address) as running:
+    with TcpProxy(running_server.address) as running:
         yield running
 
 
@@ -381,7 +381,7 @@ def test_set_is_not_retried_at_a_proxy_port_in_acknowledged_mode(proxied_shard, 
         with pytest.raises((ConnectionLostError, PipelineError), match=r"closed by the server|reset"):
             await operation(client)
 
-    with CuttingProxy(proxied_shard.proxy_address) as cutter:
+    with TcpProxy(proxied_shard.proxy_address) as cutter:
         run(shell, scenario, cutter.address, timeout_s=60)
 
 

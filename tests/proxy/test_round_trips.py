@@ -13,12 +13,12 @@ from typing import Any
 
 import attrs
 import pytest
-from client_servers.tls import TlsProxy
 from differential.server import start_oracle
 from proxy.clusters import HOST, connect
 from proxy.lock_step import LockStepNetwork
 from support.certificates import Authority
 from support.command_line import CommandLine
+from support.tcp_proxy import TcpProxy
 from support.waiting import WAIT_TIMEOUT_S
 
 from pycluster.node._engine import Proxy
@@ -71,8 +71,10 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
         pids = [valkey.pid, *(node.pid for node in nodes if node.pid)]
         servers = Servers(stack.enter_context(closing(LockStepNetwork(pids))), authority)
         # This Valkey is built without TLS. A terminator on its side of the network adds no round trip.
-        terminator = TlsProxy((HOST, valkey.port), Path(files["tls-cert-file"]), Path(files["tls-key-file"]))
-        servers.ports["valkey"] = servers.network.route_to(stack.enter_context(terminator).address.port)
+        terminator = TcpProxy(
+            (HOST, valkey.port), (Path(files["tls-cert-file"]), Path(files["tls-key-file"]))
+        )
+        servers.ports["valkey"] = servers.network.route_to(stack.enter_context(terminator).port)
         host_config = CommandLine(local.directory).directory.load_config()
         assert host_config is not None
         config = proxy_config(host_config)

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from replication.proxy import Proxy
 from replication.servers import Peer, StartPeer
 from replication.servers import start as start_peer
+from support.tcp_proxy import TcpProxy
 
 
 @pytest.fixture
@@ -26,7 +26,7 @@ def start(tmp_path: Path) -> Iterator[StartPeer]:
 
 
 @pytest.fixture
-def proxy() -> Iterator[Proxy]:
+def proxy() -> Iterator[TcpProxy]:
     """A proxy whose connections can be cut."""
-    with Proxy() as proxy:
+    with TcpProxy() as proxy:
         yield proxy

@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import attrs
 import redis
-from replication.proxy import Proxy
 from replication.servers import Peer, StartPeer, fill, run_writes
+from support.tcp_proxy import TcpProxy
 
 from pycluster.chaos.replicas.comparison import compare_shard
 from pycluster.supervisor.monitoring.connections.probe import Target
@@ -33,7 +33,7 @@ class Member:
 
     name: str
     peer: Peer
-    proxy: Proxy
+    proxy: TcpProxy
     """Forwards to the server's current port."""
     primary: "Member | None" = None
 
@@ -49,9 +49,9 @@ class Member:
 
     def restart(self) -> None:
         """Stop the server if it is running, and start it again."""
-        self.proxy.target = 0
+        self.proxy.target_port = 0
         self.peer.restart()
-        self.proxy.target = self.peer.port
+        self.proxy.target_port = self.peer.port
 
 
 class Storm:
@@ -73,8 +73,8 @@ class Storm:
         for number in range(4):
             persistence = self._rng.choice(PERSISTENCE_OPTIONS)
             peer = start("ours", **persistence, **limits)
-            proxy = self._exit_stack.enter_context(Proxy())
-            proxy.target = peer.port
+            proxy = self._exit_stack.enter_context(TcpProxy())
+            proxy.target_port = peer.port
             self.members.append(Member(f"node {number} with {persistence or 'no files'}", peer, proxy))
         first, second, third, fourth = self.members
         second.replicate_from(first)
@@ -147,14 +147,14 @@ class Storm:
     def _cut_a_link(self) -> None:
         member = self._random_member()
         self._note("links cut", member)
-        member.proxy.cut()
+        member.proxy.close_connections()
 
     def _cut_a_link_later(self) -> None:
         """Cut a link after a random number of bytes, wherever that falls in the stream."""
         member = self._random_member()
         count = self._rng.randrange(200_000)
         self._note(f"links to be cut after {count} bytes", member)
-        member.proxy.cut_after(count)
+        member.proxy.cut("reply", count)
 
     def _pause_a_replica(self) -> None:
         member = self._random_member(replica=True)

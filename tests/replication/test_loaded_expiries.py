@@ -1,17 +1,17 @@
 """Between loading its files and following its primary, a replica changes nothing by its clock or limits."""
 
 import pytest
-from replication.proxy import Proxy
 from replication.servers import StartPeer, wait_in_sync
 from replication.test_partial_resync import sync_counts
 from replication.test_restarts import each_persistence
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 
 @each_persistence
 @pytest.mark.parametrize("read_only", ["yes", "no"])
 def test_restarted_replica_keeps_the_keys_that_its_primary_has_renewed(
-    start: StartPeer, proxy: Proxy, options: dict[str, str], read_only: str
+    start: StartPeer, proxy: TcpProxy, options: dict[str, str], read_only: str
 ) -> None:
     primary, replica = start(import_mode="yes"), start(**options, replica_read_only=read_only)
     replica.replicate_from(primary.port)
@@ -25,13 +25,13 @@ def test_restarted_replica_keeps_the_keys_that_its_primary_has_renewed(
     for command in ("EXPIRE session 3600", "INCR counter", "PERSIST counter", "HPERSIST hash FIELDS 1 field"):
         primary.command(*command.split())
 
-    proxy.target = 0
+    proxy.target_port = 0
     replica.options |= {"replicaof": f"127.0.0.1 {proxy.port}", "maxmemory_policy": "allkeys-lru"}
     replica.restart()
     replica.client.config_set("maxmemory", 1)
     wait_until(lambda: replica.client.info("stats")["instantaneous_ops_per_sec"], "a housekeeping tick")
     replica.client.config_set("maxmemory", 0)
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     wait_in_sync(primary, replica)
     assert (replica.client.dbsize(), replica.client.get("counter")) == (3, "42")
     assert sync_counts(primary) == (1, 1)

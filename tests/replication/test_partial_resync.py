@@ -4,8 +4,8 @@ import os
 import signal
 
 import pytest
-from replication.proxy import Proxy
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_acknowledged, wait_in_sync
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 
@@ -19,53 +19,54 @@ def sync_counts(peer: Peer) -> tuple[int, int]:
     ("primary_kind", "replica_kind"), [("ours", "ours"), ("ours", "valkey"), ("valkey", "ours")]
 )
 def test_brief_disconnect_uses_partial_resync(
-    start: StartPeer, proxy: Proxy, primary_kind: str, replica_kind: str
+    start: StartPeer, proxy: TcpProxy, primary_kind: str, replica_kind: str
 ) -> None:
     primary, replica = start(primary_kind), start(replica_kind)
     fill(primary, 20)
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
     for number in range(3):
-        proxy.target = 0
-        proxy.cut()
+        proxy.target_port = 0
+        proxy.close_connections()
         wait_until(lambda: not replica.is_linked, "the replica to detect the disconnect")
         run_writes(primary)
-        proxy.target = primary.port
+        proxy.target_port = primary.port
         replica.wait_linked()
         run_writes(primary, rounds=1)
         wait_in_sync(primary, replica)
         assert sync_counts(primary) == (1, number + 1)
 
 
-def test_disconnect_inside_a_transaction_keeps_it_atomic(start: StartPeer, proxy: Proxy) -> None:
+def test_disconnect_inside_a_transaction_keeps_it_atomic(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(), start()
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
     for extra in range(0, 200, 17):
-        proxy.bytes_to_client, proxy.bytes_to_client_max = 0, 40 + extra
+        proxy.target_port = 0
+        proxy.cut("reply", 40 + extra)
         with primary.client.pipeline(transaction=True) as pipe:
             for key in "abcd":
                 pipe.incr(key)
             pipe.execute()
         values = set(replica.client.mget("a", "b", "c", "d"))
         assert len(values) == 1
-        proxy.bytes_to_client_max = None
+        proxy.target_port = primary.port
         wait_in_sync(primary, replica)
     assert sync_counts(primary)[0] == 1
 
 
-def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: Proxy) -> None:
+def test_backlog_overrun_forces_full_resync(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(repl_backlog_size="16kb"), start()
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
-    proxy.target = 0
-    proxy.cut()
+    proxy.target_port = 0
+    proxy.close_connections()
     for number in range(100):
         primary.client.set(f"k{number}", "x" * 3_000)
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.wait_linked()
     wait_in_sync(primary, replica)
     assert sync_counts(primary) == (2, 0)

@@ -6,21 +6,21 @@ from pathlib import Path
 
 import pytest
 import redis
-from replication.proxy import Proxy
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_acknowledged, wait_in_sync
 from replication.test_partial_resync import sync_counts
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 PERSISTENCE_OPTIONS = {"dump": {"save": "3600 1"}, "append-only file": {"appendonly": "yes", "save": ""}}
 each_persistence = pytest.mark.parametrize("options", PERSISTENCE_OPTIONS.values(), ids=PERSISTENCE_OPTIONS)
 
 
-def restart(peer: Peer, proxy: Proxy) -> None:
+def restart(peer: Peer, proxy: TcpProxy) -> None:
     """Restart the server behind the proxy."""
     # Another process may take the old port.
-    proxy.target = 0
+    proxy.target_port = 0
     peer.restart()
-    proxy.target = peer.port
+    proxy.target_port = peer.port
 
 
 @pytest.mark.extended
@@ -60,11 +60,11 @@ def test_restarted_replica_resumes_from_its_saved_position(
     ["ours", pytest.param("valkey", marks=pytest.mark.extended("the same test with a pycluster replica"))],
 )
 def test_replicas_use_partial_resync_after_a_primary_restart(
-    start: StartPeer, proxy: Proxy, options: dict[str, str], replica_kind: str
+    start: StartPeer, proxy: TcpProxy, options: dict[str, str], replica_kind: str
 ) -> None:
     primary, replica, chained = start(**options), start(replica_kind), start()
     fill(primary, 20)
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     chained.replicate_from(replica.port)
     for _ in range(2):
@@ -78,14 +78,14 @@ def test_replicas_use_partial_resync_after_a_primary_restart(
         assert sync_counts(primary) == (0, 1)
 
 
-def test_lagging_replica_catches_up_from_a_restarted_primarys_aof(start: StartPeer, proxy: Proxy) -> None:
+def test_lagging_replica_catches_up_from_a_restarted_primarys_aof(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(appendonly="yes"), start()
     fill(primary, 20)
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     wait_in_sync(primary, replica)
-    proxy.target = 0
-    proxy.cut()
+    proxy.target_port = 0
+    proxy.close_connections()
     run_writes(primary)
     restart(primary, proxy)
     wait_in_sync(primary, replica)
@@ -108,15 +108,15 @@ def truncate_aof_before(folder: Path, word: bytes) -> None:
 
 @each_persistence
 def test_primary_that_lost_writes_forces_a_full_resync(
-    start: StartPeer, proxy: Proxy, options: dict[str, str]
+    start: StartPeer, proxy: TcpProxy, options: dict[str, str]
 ) -> None:
     primary, replica = start(**options), start()
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
     primary.restart()
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     wait_in_sync(primary, replica)
     primary.client.save()
     primary.client.set("lost", "by the files")
@@ -131,10 +131,10 @@ def test_primary_that_lost_writes_forces_a_full_resync(
     assert sync_counts(primary)[0] == 1
 
 
-def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, proxy: Proxy) -> None:
+def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, proxy: TcpProxy) -> None:
     # A heartbeat or a GETACK just before the crash would reach the replica but not the AOF.
     primary, replica = start(appendonly="yes", repl_ping_replica_period="3600"), start(appendonly="yes")
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
@@ -153,13 +153,13 @@ def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, p
     assert sync_counts(primary) == (0, 2)
 
 
-def test_aof_extended_by_another_server_forces_a_full_resync(start: StartPeer, proxy: Proxy) -> None:
+def test_aof_extended_by_another_server_forces_a_full_resync(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(appendonly="yes"), start()
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     fill(primary, 20)
     wait_in_sync(primary, replica)
-    proxy.target = 0
+    proxy.target_port = 0
     primary.process.stop()
     primary.kind = "valkey"
     primary.restart()
@@ -192,9 +192,9 @@ def test_replica_aof_keeps_the_selected_database_across_a_rewrite(start: StartPe
     assert replica.client.info("keyspace") == primary.client.info("keyspace")
 
 
-def test_primary_waits_for_replicas_on_shutdown(start: StartPeer, proxy: Proxy) -> None:
+def test_primary_waits_for_replicas_on_shutdown(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(save="3600 1"), start()
-    proxy.target = primary.port
+    proxy.target_port = primary.port
     replica.replicate_from(proxy.port)
     for number in range(200):
         primary.client.set(f"k{number}", "x" * 100_000)
@@ -205,16 +205,17 @@ def test_primary_waits_for_replicas_on_shutdown(start: StartPeer, proxy: Proxy) 
 
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey"])
 def test_shutdown_waits_for_a_replica_that_has_not_acknowledged_its_full_sync(
-    start: StartPeer, proxy: Proxy, replica_kind: str
+    start: StartPeer, proxy: TcpProxy, replica_kind: str
 ) -> None:
     primary, replica = start(), start(replica_kind)
-    proxy.target = primary.port
-    proxy.acks_allowed.clear()
-    replica.replicate_from(proxy.port)
-    primary.client.set("behind", "the copy")
-    primary.process.process.terminate()
-    wait_until(lambda: "for replicas to catch up" in primary.process.log.read_text(), "the shutdown to start")
-    proxy.acks_allowed.set()
+    proxy.target_port = primary.port
+    with proxy.holding(b"\r\nACK\r\n"):
+        replica.replicate_from(proxy.port)
+        primary.client.set("behind", "the copy")
+        primary.process.process.terminate()
+        wait_until(
+            lambda: "for replicas to catch up" in primary.process.log.read_text(), "the shutdown to start"
+        )
     assert primary.process.process.wait(30) == 0
     assert replica.client.get("behind") == "the copy"
 

@@ -57,6 +57,13 @@ class Authority:
         }
 
 
+def make_certificate(folder: Path, hosts: str = ANY_HOST) -> tuple[Path, Path]:
+    """Create a self-signed certificate, and return the paths of the certificate and its key."""
+    names = ("-addext", f"subjectAltName={hosts}")
+    _openssl(folder, "req", "-x509", *NEW_KEY, *_subject("test"), *names, *_files("server"), "-days", "2")
+    return folder / "server.crt", folder / "server.key"
+
+
 def _files(name: str, kind: str = "crt") -> tuple[str, ...]:
     return "-out", f"{name}.{kind}", "-keyout", f"{name}.key"
 

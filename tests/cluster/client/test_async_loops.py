@@ -14,7 +14,8 @@ from typing import Any
 import anyio
 import pytest
 from client_servers.scripted import ScriptedServer, echo, reply_sequence
-from client_servers.tls import TlsProxy, make_certificate
+from support.certificates import make_certificate
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster
@@ -35,7 +36,7 @@ def open_connections(server: ScriptedServer) -> int:
 
 def test_successive_loops_in_new_threads_reuse_tls_connections(tmp_path: Path) -> None:
     certificate, key = make_certificate(tmp_path)
-    with ScriptedServer(echo) as server, TlsProxy(server.address, certificate, key) as proxy:
+    with ScriptedServer(echo) as server, TcpProxy(server.address, (certificate, key)) as proxy:
         client = AsyncCluster(*proxy.address, ssl_context=ssl.create_default_context(cafile=certificate))
         for backend in ("asyncio", "asyncio", "trio", "trio", "asyncio"):
             with ThreadPoolExecutor(1) as thread:

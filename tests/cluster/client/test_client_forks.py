@@ -8,10 +8,11 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from client_servers.tls import TlsProxy, make_certificate
 from client_servers.valkey import StandaloneValkey
 from support.accelerator import both_implementations
+from support.certificates import make_certificate
 from support.forks import FORKS, child_running, run_in_child
+from support.tcp_proxy import TcpProxy
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import AsyncCluster, Cluster
@@ -64,7 +65,7 @@ def test_child_leaves_the_parents_tls_session_intact(fork, tmp_path):
     certificate, private_key = make_certificate(tmp_path)
     with (
         StandaloneValkey() as server,
-        TlsProxy(server.address, certificate, private_key) as proxy,
+        TcpProxy(server.address, (certificate, private_key)) as proxy,
         Cluster(*proxy.address, ssl=True, ssl_ca_certs=str(certificate), timeout_s=30) as client,
     ):
         parent_id = client.execute("CLIENT", "ID")

@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from client_servers.tls import TlsProxy, make_certificate
+from support.certificates import make_certificate
+from support.tcp_proxy import TcpProxy
 
 from pycluster.client import Cluster
 from pycluster.client.protocol import accelerator
@@ -88,7 +89,7 @@ def urls(pycluster_cluster, pycluster_session_server, tmp_path_factory) -> Itera
         yield [pycluster_cluster.url]
         return
     certificate, key = make_certificate(tmp_path_factory.mktemp("tls"))
-    with TlsProxy(pycluster_session_server.address, certificate, key) as proxy:
+    with TcpProxy(pycluster_session_server.address, (certificate, key)) as proxy:
         yield [pycluster_cluster.url, f"rediss://{proxy.address}?ssl_cert_reqs=none"]
 
 

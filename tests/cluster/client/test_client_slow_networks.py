@@ -5,9 +5,8 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +14,9 @@ import anyio
 import attrs
 import pytest
 from client_servers import shells
-from client_servers.scripted import HOST, ScriptedServer, reply_sequence, slots_reply
-from client_servers.tls import TlsProxy, make_certificate
+from client_servers.scripted import ScriptedServer, reply_sequence, slots_reply
+from support.certificates import make_certificate
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 from pycluster.client import Address, AsyncCluster
@@ -59,32 +59,6 @@ def immediate_probes(monkeypatch: pytest.MonkeyPatch, restore_outage_budget: Cal
     restore_outage_budget()
     monkeypatch.setattr(circuit_breaker, "COOLDOWN_MS_MIN", 0)
     monkeypatch.setattr(circuit_breaker, "COOLDOWN_FACTOR", 0)
-
-
-@contextlib.contextmanager
-def distant(target: Address, round_trip_s: float) -> Iterator[Address]:
-    """Yield the address of a proxy that delays everything that a client sends."""
-
-    def forward(source: socket.socket, sink: socket.socket, delay_s: float) -> None:
-        with contextlib.suppress(OSError), source:
-            while source.recv(1, socket.MSG_PEEK):
-                time.sleep(delay_s)
-                sink.sendall(source.recv(65_536))
-            sink.shutdown(socket.SHUT_RDWR)
-
-    def accept() -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                client, server = listener.accept()[0], socket.create_connection(target)
-                for args in ((client, server, round_trip_s), (server, client, 0)):
-                    threading.Thread(target=forward, args=args, daemon=True).start()
-
-    with socket.create_server((HOST, 0)) as listener:
-        threading.Thread(target=accept, daemon=True).start()
-        try:
-            yield Address(*listener.getsockname())
-        finally:
-            listener.shutdown(socket.SHUT_RDWR)
 
 
 async def recovers(client: Any, probes: int) -> bool:
@@ -163,17 +137,17 @@ def test_commands_and_probes_reach_a_distant_tls_server(
 
     certificate, key = make_certificate(tmp_path)
     context = ssl.create_default_context(cafile=certificate)
-    with ScriptedServer(ONE) as server, TlsProxy(server.address, certificate, key) as proxy:
-        with distant(proxy.address, round_trip_s) as address:
-            shells.run(shell, command, address, ssl_context=context, **DEFAULTS)
+    with ScriptedServer(ONE) as server, TcpProxy(server.address, (certificate, key)) as proxy:
+        with TcpProxy(proxy.address, delay_s=round_trip_s) as distant:
+            shells.run(shell, command, distant.address, ssl_context=context, **DEFAULTS)
         # A probe leaves only 100 ms for scheduling delays, so scale the delay and all time limits together.
         scale, budget = 3, circuit_breaker.PROBE_BUDGET
         monkeypatch.setattr(
             circuit_breaker, "PROBE_BUDGET", attrs.evolve(budget, limit_ms=scale * budget.limit_ms)
         )
         timeouts = {name: scale * value for name, value in DEFAULTS.items()}
-        with distant(proxy.address, scale * round_trip_s) as address:
-            shells.run(shell, probe, address, ssl_context=context, **timeouts)
+        with TcpProxy(proxy.address, delay_s=scale * round_trip_s) as distant:
+            shells.run(shell, probe, distant.address, ssl_context=context, **timeouts)
 
 
 def test_two_probes_find_a_cluster_that_moved_behind_its_name(shell: str, resolver: Resolver) -> None:

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 from client_servers import shells
-from client_servers.tls import TlsProxy, make_certificate
 from client_servers.valkey import StandaloneValkey
+from support.certificates import make_certificate
+from support.tcp_proxy import TcpProxy
 
 from pycluster.client.errors import NoNodeReachableError, TlsError
 
@@ -31,7 +32,7 @@ def test_commands_and_large_values_pass_through_tls(shell: str, tmp_path: Path) 
             assert (await pipe.execute())[1::2] == [LARGE[:100_000]] * 100
 
     certificate, key = make_certificate(tmp_path)
-    with StandaloneValkey() as server, TlsProxy(server.address, certificate, key) as proxy:
+    with StandaloneValkey() as server, TcpProxy(server.address, (certificate, key)) as proxy:
         shells.run(shell, scenario, proxy.address, ssl=True, ssl_ca_certs=str(certificate))
 
 
@@ -44,5 +45,5 @@ def test_unverifiable_server_certificate_is_rejected(shell: str, fault: str, tmp
 
     certificate, key = make_certificate(tmp_path, "DNS:elsewhere")
     trusted = {} if fault == "unknown authority" else {"ssl_ca_certs": str(certificate)}
-    with TlsProxy(("127.0.0.1", 1), certificate, key) as proxy:
+    with TcpProxy(tls=(certificate, key)) as proxy:
         shells.run(shell, scenario, proxy.address, ssl=True, **trusted)

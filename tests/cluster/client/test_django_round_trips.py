@@ -4,8 +4,8 @@ import asyncio
 import os
 
 import pytest
-from client_servers.cutting_proxy import CuttingProxy
 from client_servers.django_backend import url
+from support.tcp_proxy import TcpProxy
 
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache
@@ -49,7 +49,7 @@ def running_server():
 
 @pytest.fixture
 def proxy(running_server):
-    with CuttingProxy(running_server.address) as running:
+    with TcpProxy(running_server.address) as running:
         yield running
 
 

@@ -23,7 +23,8 @@ from client_servers.scripted import (
     reply_sequence,
     slots_reply,
 )
-from client_servers.tls import TlsProxy, make_certificate
+from support.certificates import make_certificate
+from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError
@@ -293,7 +294,7 @@ def test_stalls_while_connecting_and_loading_slots_are_not_silence(
         address, settings = server.address, dict[str, Any]()
         if is_tls:
             certificate, key = make_certificate(tmp_path)
-            address = stack.enter_context(TlsProxy(server.address, certificate, key)).address
+            address = stack.enter_context(TcpProxy(server.address, (certificate, key))).address
             settings = {"ssl": True, "ssl_ca_certs": str(certificate)}
         monkeypatch.setattr(waiting, "wait_ready", stall_and_wait)
         monkeypatch.setattr(connection, "CAN_MIX_BLOCKING_CALLS", False)  # so that every reply needs a wait

@@ -9,9 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 import anyio
 import pytest
 from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_reply
-from client_servers.tls import TlsProxy, make_certificate
 from client_servers.valkey import StandaloneValkey
 from support.accelerator import native_module
+from support.certificates import make_certificate
+from support.tcp_proxy import TcpProxy
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.connections.readiness import READABLE, wait_ready
@@ -209,7 +210,7 @@ def test_accelerator_sends_over_tls_after_idleness_and_with_any_size(tmp_path, m
     certificate, key = make_certificate(tmp_path)
     with (
         ScriptedServer(echo) as server,
-        TlsProxy(server.address, certificate, key) as proxy,
+        TcpProxy(server.address, (certificate, key)) as proxy,
         Cluster(*proxy.address, ssl=True, ssl_ca_certs=str(certificate), timeout_s=60) as client,
     ):
         assert client.get("k") == b"k"
