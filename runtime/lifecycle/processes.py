@@ -1,7 +1,7 @@
 """Identifies processes by pid and start time, and checks whether they are alive, running or blocked.
 
 Pids are reused, but a pid plus the start time from ``/proc`` is unique until the next boot. A pidfd then
-refers to exactly that process, even if it is not a child. Without pidfd support, processes are polled.
+refers to exactly that process, even if it is not a child. If the kernel refuses pidfds, processes are polled.
 """
 
 import os
@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Any, Self
 
 import attrs
+
+from pycluster.runtime.lifecycle import pidfds
 
 # The polling interval when pidfds are unavailable.
 POLL_INTERVAL_S = 0.05
@@ -22,19 +24,7 @@ _POLL_WAITS = (*_EPOLL_WAITS, b"do_poll", b"do_sys_poll", b"poll_schedule_timeou
 _FILE_SERVER_WAITS = (b"request_wait_answer", b"fuse_", b"__fuse_", b"nfs", b"rpc_wait", b"wait_for_response")
 """The kernel functions in which a thread waits for a FUSE, NFS or SMB server, which it may do in state S."""
 
-
-def _has_pidfds() -> bool:
-    """Return whether the kernel (Linux 5.3+) and the interpreter support pidfds, and no sandbox blocks
-    them.
-    """
-    try:
-        os.close(os.pidfd_open(os.getpid()))
-    except (AttributeError, OSError):
-        return False
-    return hasattr(signal, "pidfd_send_signal")
-
-
-HAS_PIDFDS = _has_pidfds()
+HAS_PIDFDS = pidfds.are_supported()
 
 
 @attrs.frozen
@@ -172,7 +162,7 @@ class ProcessIdentity:
         closes it.
         """
         try:
-            descriptor = os.pidfd_open(self.pid)
+            descriptor = pidfds.open_pidfd(self.pid)
         except ProcessLookupError:
             return None
         # The pid may have been reused since the record was read.
@@ -189,7 +179,7 @@ class ProcessIdentity:
         if descriptor is None:
             return False
         try:
-            signal.pidfd_send_signal(descriptor, signum)
+            pidfds.send_signal(descriptor, signum)
         except ProcessLookupError:
             return False
         finally:

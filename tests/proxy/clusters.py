@@ -13,11 +13,11 @@ import redis
 from differential.server import Process, Server
 from differential.wire import Wire
 from support.command_line import CommandLine
-from support.pidfds import open_pidfd
 from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import key_slot
+from pycluster.runtime.lifecycle.pidfds import open_pidfd
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.monitoring.report.report import NodeReport

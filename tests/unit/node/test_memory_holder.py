@@ -8,8 +8,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.pidfds import open_pidfd
 from support.waiting import WAIT_TIMEOUT_S
+
+from pycluster.runtime.lifecycle.pidfds import open_pidfd
 
 NODE = """
 import signal

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from support.waiting import wait_until
 
+from pycluster.runtime.lifecycle import pidfds
 from pycluster.runtime.lifecycle.processes import HAS_PIDFDS, ProcessIdentity
 from pycluster.supervisor.processes.process import (
     describe_exit_status,
@@ -28,13 +29,18 @@ MAIN_THREAD_EXITS = (
 )
 
 
-@pytest.fixture(params=[True, False], ids=["pidfds", "no pidfds"])
+@pytest.fixture(params=["pidfds", "pidfds through ctypes", "no pidfds"])
 def processes(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[list[subprocess.Popen[bytes]]]:
-    if request.param and not HAS_PIDFDS:
-        pytest.skip("this Python or kernel has no pidfds")
-    monkeypatch.setattr("pycluster.runtime.lifecycle.processes.HAS_PIDFDS", request.param)
+    if request.param == "no pidfds":
+        monkeypatch.setattr("pycluster.runtime.lifecycle.processes.HAS_PIDFDS", False)
+    elif not HAS_PIDFDS:
+        pytest.skip("this kernel has no pidfds")
+    elif request.param == "pidfds through ctypes":
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
+        monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
+        assert pidfds.are_supported()
     started: list[subprocess.Popen[bytes]] = []
     yield started
     for process in started:
