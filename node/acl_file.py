@@ -46,13 +46,18 @@ def load(engine: Engine, path: str, text: bytes) -> None:
     engine.load_users(decoded.encode("utf-8", "surrogateescape"), path)
 
 
+def user_lines(engine: Engine) -> dict[str, str]:
+    """Return the ACL file's line for each of the engine's users, by name."""
+    lines = engine.users_text().decode("utf-8", "surrogateescape").split("\n")
+    return {line.split(" ")[1]: line for line in lines if line}
+
+
 def replace_users(engine: Engine, rules: Mapping[str, str]) -> None:
     """Replace the rules of the given users. Empty rules delete a user, and other users are unchanged.
 
     Raises `EngineError`, in which case nothing changes.
     """
-    current = engine.users_text().decode("utf-8", "surrogateescape").split("\n")
-    lines = [line for line in current if line and line.split(" ")[1] not in rules]
+    lines = [line for name, line in user_lines(engine).items() if name not in rules]
     lines += [" ".join(["user", name, *split_args(each)]) for name, each in rules.items() if each]
     engine.load_users("\n".join(lines).encode("utf-8", "surrogateescape"), "the cluster map")
 

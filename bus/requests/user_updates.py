@@ -36,19 +36,16 @@ class ValidatedChanges:
 
         ``sent_settings`` is None if the node has not received any settings yet.
         """
-        delta = SettingsDelta.between(sent_settings or NO_SETTINGS, cluster_map.settings)
+        settings = cluster_map.settings
+        horizon = horizon_of(settings)
+        if sent_settings is not None and horizon > sent_settings.version:
+            # A delta would lack the tombstones that were added and dropped in between, so send all users.
+            sent_settings = None
+        elif sent_settings is not None:
+            horizon = 0
+        delta = SettingsDelta.between(sent_settings or NO_SETTINGS, settings)
         users = tuple(each for each in delta.changed if each.name.startswith(USER_SETTING_PREFIX))
         dropped = tuple(name for name in delta.removed if name.startswith(USER_SETTING_PREFIX))
-        horizon = horizon_of(cluster_map.settings)
-        if sent_settings is None:
-            is_expected = False
-        elif horizon > sent_settings.version:
-            dropped += tuple(
-                name for name in local_users(delta.removed) if not cluster_map.settings.find(name)
-            )
-            is_expected, horizon = False, 0
-        else:
-            is_expected, horizon = self._was_validated(sent_settings, users, now_ms), 0
         if not (users or dropped or horizon):
             return None
         return UsersUpdate(
@@ -56,7 +53,7 @@ class ValidatedChanges:
             dropped=dropped,
             horizon=horizon,
             local_users=local_users(each.name for each in delta.changed) if horizon else (),
-            missed_change=not is_expected,
+            missed_change=sent_settings is None or not self._was_validated(sent_settings, users, now_ms),
             has_fenced_replica=_has_peer_on_fenced_host(cluster_map, node_id),
         )
 

@@ -139,8 +139,8 @@ class UsersUpdate:
 
     Attributes:
         dropped: The names of the users that the map has stopped listing since the previous update.
-        horizon: In the first update of a connection, which has all users: the version of the newest tombstone
-            that the map has dropped. Otherwise 0.
+        horizon: In an update that has all users, such as the first of a connection: the version of the newest
+            tombstone that the map has dropped. Otherwise 0.
         local_users: With a `horizon`, the names of the existing users that have no entry.
         missed_change: The host or the node was down or unreachable when the users changed.
         has_fenced_replica: Another node of the shard is on a fenced host, and so does not receive the change.

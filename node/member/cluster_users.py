@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import Engine, EngineError
-from pycluster.node.acl_file import acl_file_path, replace_users
+from pycluster.node.acl_file import acl_file_path, replace_users, user_lines
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX
 
 log = logging.getLogger(__name__)
@@ -28,11 +28,14 @@ class ClusterUsers:
     Args:
         engine: The engine that holds the users.
         versions: The settings version of each user at node startup, by its name in the cluster map.
+        settings_version: The version of the node's settings at startup.
     """
 
-    def __init__(self, engine: Engine, versions: Mapping[str, int]) -> None:
+    def __init__(self, engine: Engine, versions: Mapping[str, int], settings_version: int) -> None:
         self._engine = engine
         self._versions = dict(versions)
+        self._seen_version = settings_version
+        """The node has received all deletions up to this settings version."""
         self.committed: dict[str, str] = {}
         """The rules of each cluster-wide user, by its name in the cluster map."""
 
@@ -41,6 +44,7 @@ class ClusterUsers:
         revoked.
         """
         deleted = self._forget_dropped(update)
+        self._seen_version = max(self._seen_version, update.horizon, *(each.version for each in update.users))
         self.committed |= {each.name: each.value for each in update.users}
         newer = [each for each in update.users if each.version > self._versions.get(each.name, -1)]
         self._versions |= {each.name: each.version for each in newer}
@@ -70,9 +74,12 @@ class ClusterUsers:
         names = [*update.dropped]
         if update.horizon:
             listed = {*update.local_users, *(each.name for each in update.users)}
-            names += (
-                name for name, each in self._versions.items() if each < update.horizon and name not in listed
-            )
+            known = {name for name, each in self._versions.items() if each < update.horizon}
+            if update.horizon > self._seen_version:
+                # A missed tombstone may also name a user that was created on this node alone.
+                users = user_lines(self._engine).keys() - {DEFAULT_USER}
+                known |= {USER_SETTING_PREFIX + name for name in users}
+            names += sorted(known - listed)
         deleted = []
         for name in names:
             self._versions.pop(name, None)

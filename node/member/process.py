@@ -162,7 +162,7 @@ async def serve_member(
         peers = PeerLinks(engine, link_path(spec.bus_socket.parent, spec.port), clock.new_rng())
         pubsub = PubSubLink(engine, peers)
         background_tasks.append(peers.run)
-    users = ClusterUsers(engine, spec.user_versions)
+    users = ClusterUsers(engine, spec.user_versions, spec.settings_version)
     link = BusLink(
         spec.bus_socket,
         member,

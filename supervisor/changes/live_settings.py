@@ -8,7 +8,6 @@ import json
 import socket
 import time
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -331,24 +330,19 @@ def drop_node_overrides(
     return dropped
 
 
-def users_of_single_nodes(directory: ClusterDirectory, config: ClusterConfig) -> set[str]:
-    """Return the users that nodes have, or have saved with CONFIG REWRITE, but `config` lacks. Blocks."""
+def users_saved_by_nodes(directory: ClusterDirectory, config: ClusterConfig) -> set[str]:
+    """Return the users that nodes have saved with CONFIG REWRITE, but `config` lacks.
+
+    Raises `InputError` or `OSError`.
+    """
     from pycluster.node.settings.override_file import read_overrides
 
-    def users_of(plan: NodePlan) -> list[str]:
-        # A node with an unreadable file cannot start.
-        names: list[str] = []
-        with suppress(ConfigFileError, OSError):
-            names += lines_by_name(read_overrides(directory.node_directory(plan)))
-        # A node that does not respond keeps its unsaved users until it restarts.
-        with suppress(OSError):
-            [reply] = execute(Target.for_local_node(config, plan), [("ACL", "USERS")])
-            names += reply if isinstance(reply, list) else ()
-        return names
-
-    if config.settings.get("aclfile"):
-        return set()
-    found = {name for names in map_concurrently(users_of, config.nodes) for name in names}
+    found: set[str] = set()
+    for folder in map(directory.node_directory, config.nodes):
+        try:
+            found.update(lines_by_name(read_overrides(folder)))
+        except ConfigFileError as exc:
+            raise InputError(f"{folder / KEPT_NAME}: {exc}") from exc
     return found - {DEFAULT_USER, *lines_by_name(config.settings)}
 
 

@@ -30,7 +30,7 @@ from pycluster.supervisor.changes.live_settings import (
     NodeProgress,
     apply_to_running_nodes,
     drop_node_overrides,
-    users_of_single_nodes,
+    users_saved_by_nodes,
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.facts import received_facts
@@ -128,7 +128,8 @@ class SettingsSync:
             if name.startswith(USER_SETTING_PREFIX) and not before.common[name].value
         }
         if has_missed_deletions(before.common, after.common):
-            unlisted = await trio.to_thread.run_sync(users_of_single_nodes, self._tree.directory, after)
+            # Each node deletes the unlisted users in its memory itself (`node/member/cluster_users.py`).
+            unlisted = await trio.to_thread.run_sync(users_saved_by_nodes, self._tree.directory, after)
             unlisted |= lines_by_name(before.settings).keys() - lines_by_name(after.settings).keys()
             names |= {USER_SETTING_PREFIX + user for user in unlisted}
         given = without_deleted_users(before.given, before.common, after.common)

@@ -1,6 +1,7 @@
 """A host that was down or partitioned catches up on changes to users and passwords."""
 
 import json
+import signal
 import socket
 
 import pytest
@@ -11,7 +12,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.cluster.map.deleted_users import TOMBSTONES_MAX
-from pycluster.cluster.map.fact_names import REGISTERED_HOST_PREFIX
+from pycluster.cluster.map.fact_names import HORIZON_ENTRY, REGISTERED_HOST_PREFIX
 
 USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
 
@@ -27,10 +28,13 @@ class Session:
     def __del__(self) -> None:
         self._socket.close()
 
+    def send(self, command: str) -> None:
+        self._socket.sendall(f"{command}\r\n".encode())
+
     def execute(self, command: str) -> str:
         """Send a command and return the last line of the reply, or "" if the connection is closed."""
         try:
-            self._socket.sendall(f"{command}\r\n".encode())
+            self.send(command)
             return self._socket.recv(4_096).decode().strip().rpartition("\n")[2]
         except ConnectionError:
             return ""
@@ -110,6 +114,39 @@ def test_host_that_missed_dropped_tombstones_revives_no_user(lan: Lan, hosts: tu
     second.cli.run("up", "--detach", *USERS)
     assert json.loads(second.cli.succeed("acl", "list", "--json")).keys() == {"default", "cy"}
     assert not any(f"{name} " in second.directory.config_file.read_text() for name in ("ada", "bob", "dan"))
+
+
+@pytest.mark.extended("test_node_deletes_its_own_users_only_if_it_missed_a_dropped_tombstone")
+def test_busy_node_deletes_its_own_user_after_missing_dropped_tombstones(
+    lan: Lan, hosts: tuple[Host, ...]
+) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    marker = REGISTERED_HOST_PREFIX + second.host_id
+    wait_until(lambda: first.cluster_map.settings.find(marker) is not None, "the host to register its users")
+    assert Session(second, "one").execute("ACL SETUSER eve on >e +ping") == "+OK"
+    revoked = Session(second, "eve e")
+    admin, busy = Session(second, "one"), Session(second, "one")
+    assert admin.execute("CONFIG SET busy-reply-threshold 10") == "+OK"
+    with lan.isolate(second.machine):
+        wait_until(lambda: first.cluster_map.hosts_by_id[second.host_id].is_fenced, "the host to be fenced")
+        first.cli.succeed("acl", "set", "eve", "on", ">e")
+        first.cli.succeed("acl", "delete", "eve")
+        set_users(first.cli, {f"temporary{number}": "" for number in range(TOMBSTONES_MAX + 1)})
+        first.cli.succeed("config", "set", "hz", "20")
+        assert first.cluster_map.settings.find("user eve") is None
+        busy.send("EVAL_RO 'while true do end' 0")
+        wait_until(lambda: admin.execute("PING").startswith("-BUSY"), "the script to block the node")
+        # Otherwise TCP would still deliver the versions that have the tombstone.
+        bus = second.process(second.directory.bus_pid_file)
+        assert bus is not None
+        assert bus.send_signal(signal.SIGKILL)
+    wait_until(lambda: HORIZON_ENTRY in second.directory.config_file.read_text(), "the host to catch up")
+    assert admin.execute("SCRIPT KILL") == "+OK"
+    wait_until(lambda: not Session(second, "eve e").is_authenticated, "the user to be deleted")
+    assert revoked.execute("PING") == ""
 
 
 def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:

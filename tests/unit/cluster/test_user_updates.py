@@ -54,4 +54,4 @@ def test_dropped_tombstone_counts_as_missed_whatever_the_host_has_validated() ->
     )
     update = validated.user_update(AFTER.settings, later, node_id(0), now_ms=0)
     assert update is not None
-    assert (update.dropped, update.missed_change) == (("user ada",), True)
+    assert (update.users, update.horizon, update.missed_change) == ((), AFTER.version + 1, True)

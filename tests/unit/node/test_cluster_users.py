@@ -9,6 +9,7 @@ import pytest
 from pycluster.cluster.map.cluster_settings import ClusterSetting
 from pycluster.cluster.messages.settings import UsersUpdate
 from pycluster.node._engine import Engine
+from pycluster.node.acl_file import replace_users
 from pycluster.node.member.cluster_users import ClusterUsers
 
 
@@ -31,7 +32,7 @@ def _users(engine: Engine) -> dict[str, str]:
 
 
 def test_node_applies_only_the_changes_that_it_missed(engine: Engine) -> None:
-    users, before = ClusterUsers(engine, {"user ada": 5}), _users(engine)
+    users, before = ClusterUsers(engine, {"user ada": 5}, 5), _users(engine)
     users.handle(_update(5, ada="off"))
     users.handle(_update(6, missed_change=False, ada="off"))
     # A restarted bus resends the same version.
@@ -41,6 +42,21 @@ def test_node_applies_only_the_changes_that_it_missed(engine: Engine) -> None:
     after = _users(engine)
     assert (set(after), after["bob"]) == ({"bob", "default", "eve"}, before["bob"])
     assert "~it's" in after["eve"]
+
+
+@pytest.mark.parametrize(("seen_version", "survivors"), [(8, {"ada"}), (9, {"ada", "bob"})])
+def test_node_deletes_its_own_users_only_if_it_missed_a_dropped_tombstone(
+    engine: Engine, seen_version: int, survivors: set[str]
+) -> None:
+    users = ClusterUsers(engine, {}, 2)
+    users.handle(_update(seen_version, zoe=""))
+    complete = UsersUpdate(users=(), missed_change=True, horizon=9, local_users=("user ada",))
+    users.handle(complete)
+    assert _users(engine).keys() == {"default", *survivors}
+    # A restarted bus sends the same horizon again, which does not affect a newer user.
+    replace_users(engine, {"eve": "on nopass"})
+    users.handle(complete)
+    assert _users(engine).keys() == {"default", "eve", *survivors}
 
 
 def _exchange(engine: Engine, client: socket.socket, line: bytes = b"") -> bytes:
@@ -58,7 +74,7 @@ def test_missed_default_user_change_closes_its_connections(engine: Engine) -> No
     with socket.create_connection(address) as default_user, socket.create_connection(address) as ada:
         assert _exchange(engine, default_user, b"PING\r\n") == b"+PONG\r\n"
         assert _exchange(engine, ada, b"AUTH ada any\r\n") == b"+OK\r\n"
-        ClusterUsers(engine, {}).handle(_update(1, default="on >new +ping"))
+        ClusterUsers(engine, {}, 0).handle(_update(1, default="on >new +ping"))
         assert _exchange(engine, default_user) == b""
         assert _exchange(engine, ada, b"AUTH default new\r\n") == b"+OK\r\n"
     assert _users(engine)["default"].endswith("+ping")
@@ -67,7 +83,9 @@ def test_missed_default_user_change_closes_its_connections(engine: Engine) -> No
 def test_user_change_disconnects_replicas_if_one_is_on_a_fenced_host(engine: Engine) -> None:
     with socket.create_connection(("127.0.0.1", engine.listen("127.0.0.1", 0))) as replica:
         assert _exchange(engine, replica, b"PSYNC ? -1\r\n")
-        ClusterUsers(engine, {}).handle(_update(1, missed_change=False, has_fenced_replica=True, ada="off"))
+        ClusterUsers(engine, {}, 0).handle(
+            _update(1, missed_change=False, has_fenced_replica=True, ada="off")
+        )
         while _exchange(engine, replica):
             pass
     assert engine.replication()["replicas"] == []

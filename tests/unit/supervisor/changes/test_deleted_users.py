@@ -26,7 +26,12 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration import user_history
 from pycluster.supervisor.configuration.last_start import LastStart
-from pycluster.supervisor.configuration.local_users import has_missed_deletions, registrations, user_versions
+from pycluster.supervisor.configuration.local_users import (
+    has_missed_deletions,
+    newest_version,
+    registrations,
+    user_versions,
+)
 from pycluster.supervisor.configuration.swaps import to_change, without_facts
 from pycluster.supervisor.configuration.user_history import UserHistory, logins
 from pycluster.supervisor.configuration.users import lines_by_name
@@ -91,7 +96,8 @@ class Host:
 
     def _start_node(self) -> None:
         self.engine = Engine(config={"user": self.config.settings["user"]})
-        self._node = ClusterUsers(self.engine, user_versions(self.config.given, self.config.common))
+        versions = user_versions(self.config.given, self.config.common)
+        self._node = ClusterUsers(self.engine, versions, newest_version(self.config.common))
         self.sent: ClusterSettings | None = None
 
     def update_node(self) -> dict[str, int]:
