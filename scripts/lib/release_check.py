@@ -29,8 +29,6 @@ SKIP_LINE: Final = re.compile(r"\s*([\w-]+: )?skipped\b", re.IGNORECASE)
 NOT_APPLICABLE: Final = (
     # The test of a refused upgrade applies only to an incompatible release.
     ": nodes of the old version can be upgraded online",
-    # Only an upgrade from a release before 0.8.0 repairs the replicas and AOFs.
-    ": the old version needs no resync",
     # This syntax exists only in Python 3.14 and later.
     ": requires template strings",
 )

@@ -3,9 +3,8 @@
 `scripts/upgrade` runs this file. It has no `test_` prefix, so the normal test run does not collect it.
 """
 
-import subprocess
+import json
 import sys
-import tomllib
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -28,8 +27,8 @@ from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory.node_settings import eviction_policy
+from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.duties.backup_schedule import Schedule
-from pycluster.supervisor.runner.rolling_restart import resync
 
 NODES, REPLICAS = 4, 1
 PASSWORD = "a password"
@@ -251,74 +250,29 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
             assert (node.dbsize(), node.info("memory")["value_compression"]) == (4_000, "yes")
 
 
-@pytest.fixture
-def _old_release_needs_a_resync(before: Path) -> None:
-    """Skip a test that imitates the damaged replicas or AOFs of the releases before 0.8.0."""
-    version = tomllib.loads((before / "pyproject.toml").read_text())["project"]["version"]
-    if not version.startswith(resync.AFFECTED_RELEASES):
-        pytest.skip("the old version needs no resync")
+def report_release_with_damaged_data(cli: CommandLine) -> None:
+    """Make the running nodes report 0.7.0, whose replicas and AOFs `down` must repair."""
+    for plan in cli.config.active_nodes:
+        path = cli.directory.node_record_file(plan)
+        path.write_text(json.dumps(read_record(path) | {"version": "0.7.0"}))
 
 
-@pytest.mark.timeout(0)
-@pytest.mark.usefixtures("_old_release_needs_a_resync")
-@pytest.mark.parametrize(
-    ("procedure", "settings"),
-    [
-        ("primary first", ()),
-        ("primary first", ("--appendonly", "yes", "--consistency", "acknowledged")),
-        ("replica first", ()),
-        ("non-voting primary first", ()),
-        ("containers", ("--min-replicas-to-write", "1")),
-        ("two replicas", ()),
-        ("shutdown", ()),
-    ],
-)
-def test_replica_that_differs_gets_a_full_sync_before_the_upgrade_promotes_it(
-    before: Path, hosts: tuple[Host, ...], tmp_path: Path, procedure: str, settings: tuple[str, ...]
-) -> None:
-    (installed := tmp_path / "installed").symlink_to(before / ".venv")
-    first, second, *_ = members = [
-        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, installed))
-        for host in hosts[: 3 if procedure == "two replicas" else 2]
-    ]
-    first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no", *settings)
-    for host in members[1:]:
-        host.join(first, "--nodes", "1")
+def test_down_gives_the_remote_replica_of_an_old_release_a_full_sync(hosts: tuple[Host, ...]) -> None:
+    first, second = both = hosts[:2]
+    first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no")
+    second.join(first, "--nodes", "1")
     wait_for_replicas(first, 1)
-    if procedure == "non-voting primary first":
-        # This host restarts its node before its bus.
-        second.node().execute_command("CLUSTER", "FAILOVER")
-        first, second = second, first
-        first.set_once_writable("session", "renewed")
     with first.node() as primary, second.node() as replica:
         primary.set("session", "renewed")
-        wait_until(lambda: primary.wait(len(members), 100) == len(members) - 1, "the key on the replicas")
+        wait_until(lambda: primary.wait(1, 100) == 1, "the key on the replica")
         replica.flushdb()
-
-    if procedure == "containers":
-        command = [*first.cli.command_prefix, str(installed / "bin/python"), "-", str(first.cli.path)]
-        subprocess.run(command, input=Path(resync.__file__).read_bytes(), check=True)
-    elif procedure == "shutdown":
-        install(installed, CHECKOUT / ".venv")
-        for command in (["down"], ["up", "--detach"]):
-            for host in members:
-                host.cli.succeed(*command)
-        wait_until(lambda: first.cli.run("status").returncode == 0, "a healthy cluster")
-    else:
-        install(installed, CHECKOUT / ".venv")
-        (second if procedure == "replica first" else first).cli.succeed(
-            "restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S
-        )
-    for host in members:
-        with host.node() as node:
-            assert (node.dbsize(), node.function_list()) == (1, [])
+    report_release_with_damaged_data(first.cli)
+    assert "a full sync" in first.cli.run("down").stderr
+    with second.node() as node:
+        assert (node.dbsize(), node.function_list()) == (1, [])
 
 
-@pytest.mark.usefixtures("_old_release_needs_a_resync")
-@pytest.mark.parametrize("commands", [["restart --rolling"], ["down", "up --detach"]])
-def test_aof_that_lacks_an_expiry_is_rewritten_before_the_upgrade(
-    before: Path, tmp_path: Path, commands: list[str]
-) -> None:
+def test_down_rewrites_the_aof_of_an_old_release(before: Path, tmp_path: Path) -> None:
     old, new = (VenvCommandLine(tmp_path / "data", (), each / ".venv") for each in (before, CHECKOUT))
     port = find_free_port_range(1)
     old.succeed(
@@ -332,8 +286,9 @@ def test_aof_that_lacks_an_expiry_is_rewritten_before_the_upgrade(
         [aof] = old.path.glob("nodes/*/appendonlydir/*.incr.aof")
         assert b"UNLINK" in aof.read_bytes()
         aof.write_bytes(aof.read_bytes().replace(b"UNLINK", b"EXISTS"))
-        for command in commands:
-            new.succeed(*command.split())
+        report_release_with_damaged_data(new)
+        new.succeed("down")
+        new.succeed("up", "--detach")
         assert redis.Redis(port=port).get("counter") == b"1"
     finally:
         new.run("down")

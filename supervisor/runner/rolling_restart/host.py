@@ -21,7 +21,6 @@ from pycluster.supervisor.runner.rolling_restart.replacement import (
     replace_supervisor,
     replace_witness,
 )
-from pycluster.supervisor.runner.rolling_restart.resync import resync_old_node
 from pycluster.supervisor.wording import join_truncated
 
 Report = Callable[[str], None]
@@ -46,8 +45,6 @@ def rolling_restart_host(
     get_state = partial(collect_cluster_state, directory, config)
 
     def restart_node(node: NodeReport) -> None:
-        if resync_old_node(directory, config, config.find_node(node.node_id), report_done):
-            wait_until_healthy(get_state, report_note)
         # The supervisor would wait too, but cannot show the progress.
         wait_for_backfills(directory, lambda each: each.awaited_by == node.node_id, report_note)
         control.request(

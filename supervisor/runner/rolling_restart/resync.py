@@ -1,19 +1,14 @@
-"""Replaces copies that may differ from a primary's data: for `restart --resync`, and before an upgrade.
-
-A container stops its old processes before any new code runs. Its operator therefore runs this file with the
-interpreter of release 0.7.0, as `python - DIRECTORY < resync.py`, so it imports only that release's modules.
+"""Replaces data that may differ from a primary's: for `restart --resync`, and when `down` stops a release
+before 0.8.0.
 """
 
-import sys
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.diagnostics.versions import running_versions
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.monitoring.connections.exchange import Command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
@@ -53,46 +48,39 @@ def resync_replica(config: ClusterConfig, plan: NodePlan) -> None:
     node.wait_until(is_synced, "its full sync", SYNC_TIMEOUT_S)
 
 
-def resync_old_node(
-    directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, report: Callable[[str], None]
-) -> bool:
-    """If a node runs a release before 0.8.0, rewrite its AOF and give each remote replica a full sync.
-
-    A local replica needs none, because it is upgraded first, and then requests a full sync itself.
-
-    Returns whether there was such a replica. Raises `SupervisorError`.
-    """
-    if not running_versions(directory, config).get(plan.name, "").startswith(AFFECTED_RELEASES):
-        return False
-    node = _Node(config, plan)
-    if node.info("aof_enabled") == "1" and node.info("loading") == "0":
-        report(f"rewriting the AOF of {plan.name}")
-        _rewrite_aof(node, report)
-    links = node.remote_replicas() if has_other_hosts(directory) else {}
-    for client_id, host in links.items():
-        report(f"giving the replica of {plan.name} on {host} a full sync")
-        _force_full_sync(node, client_id)
-        node.wait_until(node.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
-    return bool(links)
-
-
 def resync_before_stop(
     directory: ClusterDirectory, config: ClusterConfig, report: Callable[[str], None]
 ) -> None:
-    """Run `resync_old_node` for each node of a host that is about to stop. Raises `SupervisorError`."""
+    """Repair the AOFs and replicas of the local nodes of `AFFECTED_RELEASES`. Raises `SupervisorError`."""
+    versions = running_versions(directory, config)
     for plan in config.active_nodes:
+        if not versions.get(plan.name, "").startswith(AFFECTED_RELEASES):
+            continue
+        node = _Node(config, plan)
         try:
-            resync_old_node(directory, config, plan, report)
+            _resync_old_node(directory, node, report)
         except _UnreachableError as exc:
             report(f"warning: {exc}")  # a host with a hung node must still stop
         except SupervisorError as exc:
             # The other hosts may be stopping too.
-            if _Node(config, plan).remote_replicas():
+            if node.remote_replicas():
                 raise SupervisorError(
                     f"{exc}. A replica of this release can lack keys; to stop anyway, send SIGTERM to the "
                     "supervisor"
                 ) from exc
             report(f"warning: {exc}")
+
+
+def _resync_old_node(directory: ClusterDirectory, node: "_Node", report: Callable[[str], None]) -> None:
+    """Rewrite the AOF, and give each remote replica a full sync. A local one requests it at its start."""
+    if node.info("aof_enabled") == "1" and node.info("loading") == "0":
+        report(f"rewriting the AOF of {node.name}")
+        _rewrite_aof(node, report)
+    links = node.remote_replicas() if has_other_hosts(directory) else {}
+    for client_id, host in links.items():
+        report(f"giving the replica of {node.name} on {host} a full sync")
+        _force_full_sync(node, client_id)
+        node.wait_until(node.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
 
 
 def _rewrite_aof(node: "_Node", report: Callable[[str], None]) -> None:
@@ -185,10 +173,3 @@ class _Node:
             raise SupervisorError(
                 f"{self.name} is still waiting for {awaited} after {timeout_s:.0f} s; `status` shows why"
             )
-
-
-if __name__ == "__main__":
-    try:
-        resync_before_stop(*open_cluster(Path(sys.argv[1])), print)
-    except SupervisorError as failure:
-        sys.exit(str(failure))
