@@ -59,7 +59,7 @@ class Follower:
 
     Args:
         client: The client of the cache cluster.
-        options: What to follow.
+        options: The arguments of `pycluster follow`.
     """
 
     def __init__(self, client: Cluster[Any], options: FollowerOptions) -> None:

@@ -52,7 +52,7 @@ class Problem:
 
 @attrs.define(kw_only=True)
 class Plan:
-    """What can be followed at one moment.
+    """The followable tables and their problems, according to one reading of the catalog.
 
     Attributes:
         tables: The tables that can be followed now, by a name in `Catalog.trees`.

@@ -337,7 +337,7 @@ class NodeHealth:
         """Run one health check on all nodes. Must be called ten times per node timeout.
 
         Args:
-            activities: What each node's process has done since the last check. The default is nothing.
+            activities: Each process's activity since the last check. The default is `Activity.NONE`.
             now_ms: The monotonic time.
             unix_ms: The wall-clock time, for display only.
 

@@ -13,13 +13,13 @@ BACKGROUND_STEP_MS_MAX = 60_000
 
 
 class Activity(enum.Enum):
-    """What a process did between two samples."""
+    """The liveness of a process between two samples: progress, a wait for disk I/O, or a hang."""
 
     PROGRESS = enum.auto()
-    """It ran, however briefly, or had nothing to do."""
+    """The process ran, however briefly, or was idle."""
     DISK_WAIT = enum.auto()
     NONE = enum.auto()
-    """It was suspended, deadlocked or in an endless loop."""
+    """The process was suspended, deadlocked or in an endless loop."""
 
 
 @attrs.frozen(kw_only=True)

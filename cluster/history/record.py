@@ -38,7 +38,7 @@ class FailoverRecord:
         counted_ms: The time from the same start to the commit. Only the coordinator measures it.
         first_write_ms: The time from the same start to the new primary's first write; None if there was no
             write within a second, or the new primary is not on the coordinator's host.
-        waits_ms: What the change waited for, in order, with the durations. This includes waits before the old
+        waits_ms: The cause and duration of each wait, in order. This includes waits before the old
             primary was known to have failed, such as for its lease to expire.
         before_id, after_id: The node ids of the old and new primary, if the cluster has several hosts.
         before_at, after_at: Their addresses as `HOST:PORT`, if the cluster has several hosts.

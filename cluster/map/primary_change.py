@@ -20,7 +20,7 @@ class PrimaryChange:
         is_partitioned: The previous primary was alive, but its replicas could not reach it.
         lost_bytes: How much of the previous primary's stream the new primary lacks; None if unknown.
         out_of_sync_keys: The new primary's key count, if it had restarted or was not in the in-sync set.
-        waits_ms: What the change waited for until `decided_ms`, with the durations.
+        waits_ms: The cause and duration of each wait until `decided_ms`.
     """
 
     shard_id: ShardId

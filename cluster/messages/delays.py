@@ -15,8 +15,9 @@ STALL_ERROR = "its writes are waiting for the disk"
 
 @attrs.frozen(kw_only=True)
 class Delays:
-    """What slows a node down. All values are 0 on a healthy node, and are rounded down, because every change
-    is sent to all hosts.
+    """A node's disk latency and CPU scheduling delay.
+
+    All values are 0 on a healthy node. They are rounded down, because every change is sent to all hosts.
 
     Attributes:
         write_stall_ms: How long client writes (on a replica: the replication stream) or the whole event loop

@@ -38,7 +38,7 @@ class DisplayOptions:
         stop_command: The command that stops the cluster.
         cli_command: The command that opens a prompt for Redis commands.
         console: The URL of the web console; empty if it is disabled.
-        credentials: What clients need in order to connect.
+        credentials: The authentication and TLS settings for clients.
         maxclients: The number of clients that each node should accept; 0 skips the check.
         origin: Whether the cluster was created or loaded, and where; empty to omit the line.
         is_foreground: Whether `up` stays in the foreground once all nodes serve. Otherwise later output is
