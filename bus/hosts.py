@@ -17,7 +17,7 @@ from pycluster.bus.peers.password_auth import PasswordAuthenticator
 from pycluster.bus.peers.probation import JOIN_REFUSAL, Probation
 from pycluster.bus.peers.stream import PeerStream, call
 from pycluster.bus.peers.tls import HostTls
-from pycluster.bus.pubsub.hosts import PubSubBridge, PubSubRequest
+from pycluster.bus.pubsub.hosts import PubSubBridge, SubscriptionsRequest
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.requests.forwarding import RequestOrigin
 from pycluster.bus.requests.join_handler import HostRequest, JoinHandler
@@ -27,7 +27,6 @@ from pycluster.cluster.map.cluster_map import HostId, Incarnation
 from pycluster.cluster.messages.join import JoinReply, JoinRequest
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.peers import (
-    MESSAGE_SET_REVISION,
     CommittedDelta,
     CommittedMap,
     Heartbeat,
@@ -79,7 +78,6 @@ class Peers:
             token=clock.new_token(),
             bus_host=spec.bus_host,
             bus_port=spec.bus_port,
-            knows=MESSAGE_SET_REVISION,
             version=VERSION[:VERSION_CHARS_MAX],
         )
         self.versions: dict[HostId, str] = {}
@@ -155,8 +153,8 @@ class Peers:
             elif isinstance(message, RequestOrigin):
                 await self._serve_requests(stream, message.incarnation)
                 return
-            elif isinstance(message, PubSubRequest):
-                await self._pubsub.serve(stream, message)
+            elif isinstance(message, SubscriptionsRequest):
+                await self._pubsub.serve(stream)
                 return
             else:
                 stream.set_probes(is_relaxed=True)

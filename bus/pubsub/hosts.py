@@ -77,10 +77,6 @@ class PublishedMessages:
     requests_probe: bool = attrs.field(default=False, metadata={LATER: True})
 
 
-PubSubRequest = SubscriptionsRequest
-"""The first message of a pub/sub connection between hosts."""
-
-
 class _Prober:
     """Sends probes on an outgoing connection. A dead connection then fails at once."""
 
@@ -190,7 +186,7 @@ class PubSubBridge:
             if (queue := self._queues.get(host_id)) is not None:
                 queue.put(tuple(host_nodes), messages)
 
-    async def serve(self, stream: PeerStream, request: PubSubRequest) -> None:
+    async def serve(self, stream: PeerStream) -> None:
         """Send local subscriptions to another host and deliver its published messages, until it
         disconnects.
         """

@@ -116,7 +116,7 @@ def collect_candidates(
     if rules.accepts_loss:
         eligible = frozenset(reported)
     elif rules.ack_replicas:
-        eligible = _incarnations_with_acked_writes(shard, reported, incarnations, rules)
+        eligible = incarnations_with_acked_writes(shard, reported, incarnations, rules)
     else:
         is_host_down = any(
             member.node_id == shard.primary_id and incarnations.is_host_down(member.host_id)
@@ -148,14 +148,55 @@ def collect_candidates(
     )
 
 
-def replicas_with_acked_writes(
+def incarnations_with_acked_writes(
     shard: ShardRecord,
-    replicas: Mapping[Incarnation, ReplicationState],
+    reported: Mapping[Incarnation, ReplicationState],
     incarnations: IncarnationTable,
     rules: FailoverRules,
 ) -> frozenset[Incarnation]:
-    """Return the `replicas` that would have every acknowledged write if fenced at their reported offsets."""
-    return _incarnations_with_acked_writes(shard, replicas, incarnations, rules)
+    """Return the incarnations that have every acknowledged write if fenced at their reported offsets."""
+    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+    same_stream: dict[Incarnation, ReplicationState] = {}
+    if end is not None and end.replication_id:
+        same_stream = {
+            incarnation: data
+            for incarnation, data in reported.items()
+            if data.replication_id == end.replication_id
+        }
+    eligible = {
+        incarnation
+        for incarnation, data in same_stream.items()
+        if end is not None and data.offset >= end.offset
+    }
+    in_sync = {
+        incarnation: reported[incarnation] for incarnation in shard.in_sync_set if incarnation in reported
+    }
+    if rules.fsync_always:
+        # A primary replies only after its fsync, but a replica acknowledges a write before its own. The files
+        # of a restarted replica may therefore lack acknowledged writes. So may those of the old primary,
+        # unless they have reached the version that promoted it.
+        eligible |= {
+            incarnation
+            for incarnation, data in same_stream.items()
+            if incarnation.node_id == shard.primary_id and data.data_version >= shard.config_epoch
+        }
+    if in_sync and len(in_sync) >= required_report_count(shard, rules):
+        # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
+        holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(in_sync), len(in_sync))
+        offsets = sorted((data.offset for data in in_sync.values()), reverse=True)
+        eligible |= {
+            incarnation for incarnation, data in in_sync.items() if data.offset >= offsets[holders - 1]
+        }
+    # A node that is further along the same replication stream has all these writes too, and possibly
+    # unacknowledged ones.
+    min_offsets: dict[str, int] = {}
+    for data in (reported[incarnation] for incarnation in eligible):
+        min_offsets[data.replication_id] = min(data.offset, min_offsets.get(data.replication_id, data.offset))
+    return frozenset(eligible) | {
+        incarnation
+        for incarnation, data in reported.items()
+        if data.replication_id and data.offset >= min_offsets.get(data.replication_id, data.offset + 1)
+    }
 
 
 def is_ahead(data: ReplicationState, other: ReplicationState) -> bool:
@@ -216,54 +257,3 @@ def _was_up_to_date(
     needs_all = rules.fsync_always or end.is_persisted or incarnation.node_id == shard.primary_id
     needed = end.offset if needs_all else end.up_to_date_offset
     return data.replication_id == end.replication_id and data.offset >= needed
-
-
-def _incarnations_with_acked_writes(
-    shard: ShardRecord,
-    reported: Mapping[Incarnation, ReplicationState],
-    incarnations: IncarnationTable,
-    rules: FailoverRules,
-) -> frozenset[Incarnation]:
-    """Return the incarnations that are guaranteed to have every acknowledged write."""
-    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
-    same_stream: dict[Incarnation, ReplicationState] = {}
-    if end is not None and end.replication_id:
-        same_stream = {
-            incarnation: data
-            for incarnation, data in reported.items()
-            if data.replication_id == end.replication_id
-        }
-    eligible = {
-        incarnation
-        for incarnation, data in same_stream.items()
-        if end is not None and data.offset >= end.offset
-    }
-    in_sync = {
-        incarnation: reported[incarnation] for incarnation in shard.in_sync_set if incarnation in reported
-    }
-    if rules.fsync_always:
-        # A primary replies only after its fsync, but a replica acknowledges a write before its own. The files
-        # of a restarted replica may therefore lack acknowledged writes. So may those of the old primary,
-        # unless they have reached the version that promoted it.
-        eligible |= {
-            incarnation
-            for incarnation, data in same_stream.items()
-            if incarnation.node_id == shard.primary_id and data.data_version >= shard.config_epoch
-        }
-    if in_sync and len(in_sync) >= required_report_count(shard, rules):
-        # Quorum intersection: each acknowledged write is on at least this many of the replicas that reported.
-        holders = min(rules.ack_replicas - len(shard.in_sync_set) + len(in_sync), len(in_sync))
-        offsets = sorted((data.offset for data in in_sync.values()), reverse=True)
-        eligible |= {
-            incarnation for incarnation, data in in_sync.items() if data.offset >= offsets[holders - 1]
-        }
-    # A node that is further along the same replication stream has all these writes too, and possibly
-    # unacknowledged ones.
-    min_offsets: dict[str, int] = {}
-    for data in (reported[incarnation] for incarnation in eligible):
-        min_offsets[data.replication_id] = min(data.offset, min_offsets.get(data.replication_id, data.offset))
-    return frozenset(eligible) | {
-        incarnation
-        for incarnation, data in reported.items()
-        if data.replication_id and data.offset >= min_offsets.get(data.replication_id, data.offset + 1)
-    }

@@ -429,12 +429,7 @@ def _discard_leftovers(
 
 def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRules) -> Decision:
     best = candidates.best(shard)
-    change = PromotePrimary(
-        shard_id=shard.shard_id,
-        entry_version=shard.entry_version,
-        incarnation=best,
-        in_sync_set=candidates.initial_in_sync_set(best, rules),
-    )
+    change = PromotePrimary.of(shard, best, candidates.initial_in_sync_set(best, rules))
     return Decision(
         change=change,
         offsets={incarnation.node_id: data.offset for incarnation, data in candidates.reported.items()},

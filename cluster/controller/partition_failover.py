@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 
 import attrs
 
-from pycluster.cluster.controller.candidates import collect_candidates, replicas_with_acked_writes
+from pycluster.cluster.controller.candidates import collect_candidates, incarnations_with_acked_writes
 from pycluster.cluster.controller.failover import Decision
 from pycluster.cluster.controller.failover_waits import PAUSE_WAIT, describe_awaited_nodes
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
@@ -119,7 +119,7 @@ class PartitionFailover:
         )
         if now_ms >= deadline_ms or not (candidates.eligible or candidates.pending):
             # A later version of the entry releases the fenced replicas and resumes the primary.
-            return Decision(change=_promote(shard, primary, shard.in_sync_set))
+            return Decision(change=PromotePrimary.of(shard, primary, shard.in_sync_set))
         directives = tuple(
             NodeDirective(incarnation=report.incarnation, fence_version=version)
             for report in candidates.pending
@@ -136,7 +136,7 @@ class PartitionFailover:
             )
         best = candidates.best(shard)
         # The old primary is left out of the in-sync set: its history may have diverged.
-        change = _promote(shard, best, candidates.initial_in_sync_set(best, rules))
+        change = PromotePrimary.of(shard, best, candidates.initial_in_sync_set(best, rules))
         return Decision(
             change=change,
             offsets={incarnation.node_id: data.offset for incarnation, data in candidates.reported.items()},
@@ -197,7 +197,7 @@ def _promotion_candidates(
         return frozenset()
     replicas = {incarnation: data for incarnation, data in nodes.items() if incarnation != shard.primary}
     # Only a forecast, as the replicas are not fenced yet. It avoids attempts that cannot succeed.
-    complete = replicas_with_acked_writes(shard, replicas, incarnations, rules)
+    complete = incarnations_with_acked_writes(shard, replicas, incarnations, rules)
     return frozenset(
         incarnation
         for incarnation in complete
@@ -225,14 +225,3 @@ def _is_partitioned(
 def _is_fenced(primary: Incarnation, entry_version: int, incarnations: IncarnationTable) -> bool:
     report = incarnations.live_report(primary)
     return report is not None and report.data is not None and report.data.pause_version == entry_version
-
-
-def _promote(
-    shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
-) -> PromotePrimary:
-    return PromotePrimary(
-        shard_id=shard.shard_id,
-        entry_version=shard.entry_version,
-        incarnation=incarnation,
-        in_sync_set=in_sync_set,
-    )

@@ -32,7 +32,7 @@ class ShardController:
 
     Attributes:
         wake_ms: When to reconcile the shard again even if no event occurs; None for never.
-        waits_for: What the shard is waiting for before it can accept writes; empty if it is writable.
+        waits_for: The condition that blocks writes to the shard; empty if it is writable.
         vacant_since_ms: When the shard lost its primary; None while it has one.
         last_live_primary: The last primary that was observed alive.
         served_version: The latest map version at which the primary may have been running.
@@ -273,14 +273,7 @@ class ShardController:
         if _has_fenced_nodes(shard, cluster_map, incarnations):
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.
-            return Decision(
-                change=PromotePrimary(
-                    shard_id=shard.shard_id,
-                    entry_version=shard.entry_version,
-                    incarnation=primary,
-                    in_sync_set=shard.in_sync_set,
-                )
-            )
+            return Decision(change=PromotePrimary.of(shard, primary, shard.in_sync_set))
         leaving = None
         save = self.move.advance_save(shard, cluster_map, incarnations, now_ms=now_ms) if self.move else None
         if self.move is not None and save is None:

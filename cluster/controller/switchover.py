@@ -148,7 +148,11 @@ class Switchover:
             else:
                 self.outcome = self._no_candidate_outcome(shard, members, incarnations)
             # The new entry version also releases the fenced replicas.
-            return Decision(change=_promote(shard, primary, shard.in_sync_set)) if is_paused else Decision()
+            return (
+                Decision(change=PromotePrimary.of(shard, primary, shard.in_sync_set))
+                if is_paused
+                else Decision()
+            )
         if not is_paused or primary_report.data is None:
             directive = NodeDirective(incarnation=primary, pause_version=shard.entry_version)
             return Decision(directives=(directive,), wake_ms=self.deadline_ms, waits_for=PAUSE_WAIT)
@@ -160,7 +164,7 @@ class Switchover:
         if (best := next((each for each in caught_up if each in preferred), None)) is not None:
             in_sync = (primary, *(each for each in caught_up if each != best))
             offsets = {report.incarnation.node_id: report.data.offset for report in replicas if report.data}
-            return Decision(change=_promote(shard, best, in_sync), offsets=offsets)
+            return Decision(change=PromotePrimary.of(shard, best, in_sync), offsets=offsets)
         directives = tuple(
             NodeDirective(
                 incarnation=report.incarnation,
@@ -272,15 +276,4 @@ def _has_reached_offset(report: IncarnationReport, fence_version: int, offset: i
         report.data is not None
         and report.data.fence_version == fence_version
         and report.data.offset >= offset
-    )
-
-
-def _promote(
-    shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
-) -> PromotePrimary:
-    return PromotePrimary(
-        shard_id=shard.shard_id,
-        entry_version=shard.entry_version,
-        incarnation=incarnation,
-        in_sync_set=tuple(in_sync_set),
     )

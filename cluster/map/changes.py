@@ -85,6 +85,18 @@ class PromotePrimary:
     in_sync_set: tuple[Incarnation, ...] = ()
     change: PrimaryChange | None = attrs.field(default=None, eq=False)
 
+    @classmethod
+    def of(
+        cls, shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
+    ) -> "PromotePrimary":
+        """Return the promotion that applies only to this version of `shard`."""
+        return cls(
+            shard_id=shard.shard_id,
+            entry_version=shard.entry_version,
+            incarnation=incarnation,
+            in_sync_set=in_sync_set,
+        )
+
     def apply(self, draft: ClusterMap) -> ClusterMap:
         shard = _shard_at_version(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, (self.incarnation, *self.in_sync_set))

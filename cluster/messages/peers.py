@@ -28,9 +28,6 @@ from pycluster.cluster.view import (
 )
 from pycluster.cluster.wire import LATER, wire_names
 
-MESSAGE_SET_REVISION = 1
-"""The revision of the message set that this host supports. Release 0.6.0 sends no deltas without it."""
-
 
 def protocol_version_for(cluster_map: ClusterMap | None) -> int:
     """Return the protocol version needed for a message that carries this cluster map."""
@@ -388,7 +385,7 @@ class NodeGossip:
         backfill: The node's incomplete search indexes.
         write_error: The reason why the node would refuse writes as a primary.
         settings_version: The version of the cluster-wide settings that the node has applied.
-        delays: What slows the node down.
+        delays: The node's disk and CPU delays.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)

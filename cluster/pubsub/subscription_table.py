@@ -247,10 +247,6 @@ class SubscriptionTable:
         node = self._nodes.get(node_id)
         return None if node is None else node.link
 
-    def has_pending_listings(self, node_id: NodeId) -> bool:
-        """Whether complete listings are still queued for a peer."""
-        return bool(self._nodes[node_id].listings)
-
     def is_backlogged(self, node_id: NodeId) -> bool:
         """Whether a peer's backlog exceeds `PENDING_BYTES_MAX`."""
         node = self._nodes.get(node_id)

@@ -5,7 +5,7 @@ Published messages go directly from engine to engine, over the links in
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import trio
 
@@ -29,8 +29,6 @@ from pycluster.node._engine import Engine
 
 BATCHES_PER_ACK_REQUEST = 16
 """Request an acknowledgement from the bus after this many batches, even if more follow."""
-
-SubscriptionBatch: TypeAlias = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
 
 
 class Links(Protocol):

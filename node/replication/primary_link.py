@@ -240,7 +240,7 @@ class PrimaryLink:
             started_ms = clock.monotonic_ms()
             try:
                 await wait_for_lease(may_replicate, report_no_lease)
-                replica_info = self._replica_info(primary)
+                replica_info = self._replica_info()
                 secret = self._engine.secret if primary.is_member else ""
                 stream, start = await connect(
                     primary,
@@ -319,7 +319,7 @@ class PrimaryLink:
                 self._errors.reset()
         await down.wait()
 
-    def _replica_info(self, primary: PrimaryAddress) -> ReplicaInfo:
+    def _replica_info(self) -> ReplicaInfo:
         # Read the credentials on every attempt, because CONFIG SET may have changed them.
         user, password = self._setting("primaryuser"), self._setting("primaryauth")
         state = self._engine.replication()

@@ -13,7 +13,7 @@ from pycluster.supervisor.monitoring.node_problems import FAILED_COMMANDS_PREFIX
 if TYPE_CHECKING:
     from pycluster.cluster.messages.local import BusStatus
 
-SERVING, SILENT, STARTING, RESTARTING, STOPPED = "serving", "silent", "starting", "restarting", "stopped"
+SERVING, SILENT, STARTING, STOPPED = "serving", "silent", "starting", "stopped"
 FAILED = "failed"
 """The state of a failed node on another host, for which no details are available."""
 CUT_OFF = "cut off"

@@ -99,7 +99,7 @@ async def test_reconnect_backoff_resets_when_the_remote_host_connects(
     called_at_s = [await called.receive() for _ in range(10)]
     assert called_at_s[-1] - called_at_s[-2] > 5 * RECONNECT_DELAY_MIN_S
     caller: Any = FakePeerStream()
-    nursery.start_soon(hosts.serve, caller, SubscriptionsRequest())
+    nursery.start_soon(hosts.serve, caller)
     assert await called.receive() - called_at_s[-1] <= RECONNECT_DELAY_MIN_S
     nursery.cancel_scope.cancel()
 
@@ -145,7 +145,7 @@ async def test_idle_connection_is_probed_only_when_it_may_be_dead(
     probe = PublishedMessages(node_ids=(), data=b"", is_last_part=False)
     request = PublishedMessages(node_ids=(), data=b"", is_last_part=False, requests_probe=True)
 
-    nursery.start_soon(bridge.serve, incoming, SubscriptionsRequest())
+    nursery.start_soon(bridge.serve, incoming)
     await incoming.inject(probe)
     assert outgoing.sent == [SubscriptionsRequest(), probe]
     await incoming.inject(request)

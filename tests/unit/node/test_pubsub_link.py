@@ -20,9 +20,11 @@ from pycluster.cluster.messages.pubsub import (
     SubscriptionsBegin,
     SubscriptionsComplete,
 )
-from pycluster.node.member.pubsub_link import PubSubLink, SubscriptionBatch
+from pycluster.node.member.pubsub_link import PubSubLink
 
 OTHER = "b" * 40
+
+SubscriptionBatch = tuple[bool, list[tuple[str, list[bytes], list[bytes]]], bool, int]
 
 
 class RecordingEngine(EngineStandIn):
