@@ -18,8 +18,8 @@ class HeartbeatSample:
         command: The last command that started in this iteration of the event loop; empty if none.
         replication_offset: The node's replication offset, in bytes.
         up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier, which a replica must have reached to be up
-            to date. 0 if the node runs an earlier release that does not report it.
-        is_command_finished: Whether `command` has finished. False if the node does not report it.
+            to date.
+        is_command_finished: Whether `command` has finished.
     """
 
     loop_counter: int

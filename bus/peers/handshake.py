@@ -104,8 +104,8 @@ class PeerIdentity:
 
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``version`` is the
-    pycluster version, and ``dialed_host`` is the address to which a client has connected. Release 0.6.0 needs
-    ``knows`` (``MESSAGE_SET_REVISION``) to send deltas, and ``reads_hidden`` to encrypt the secrets.
+    pycluster version, and ``dialed_host`` is the address to which a client has connected. ``knows`` and
+    ``reads_hidden`` are unused, and only reserve their wire names.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)

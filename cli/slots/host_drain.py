@@ -101,7 +101,7 @@ def remote_client(target: JoinTarget) -> PlacementClient:
 
     This works on a machine that is not a host of the cluster, such as in a Kubernetes Job.
     """
-    stranger = PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+    stranger = PeerIdentity(host_id=clock.new_node_id())
 
     def send(request: PlacementRequest) -> object:
         nonlocal target

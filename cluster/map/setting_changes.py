@@ -26,7 +26,7 @@ from pycluster.cluster.view import is_counter
 from pycluster.cluster.wire import LATER
 
 SETTINGS_CONFLICT_ERROR = "somebody else has changed settings just now: look at them, and try again"
-"""The rejection of a change that is based on outdated settings. This is a wire name: hosts of release 0.6.0
+"""The rejection of a change that is based on outdated settings. This is a wire name: other hosts
 match the exact text. Commands replace it with their own message.
 """
 

@@ -104,7 +104,7 @@ def format_findings(findings: Iterable[Finding]) -> Iterator[str]:
 @message_class
 @attrs.frozen(kw_only=True)
 class FindingsRequest:
-    """Requests a host's findings about its own processes. Release 0.6.0 does not support it."""
+    """Requests a host's findings about its own processes."""
 
     wire_name = "FindingsRequest"
 

@@ -100,7 +100,7 @@ class ExecRequest:
 @message_class
 @attrs.frozen(kw_only=True)
 class ReachabilityRequest:
-    """Requests that a host probe these nodes. Release 0.7.0 does not support it."""
+    """Requests that a host probe these nodes."""
 
     wire_name = "ReachabilityRequest"
 

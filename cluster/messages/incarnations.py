@@ -92,9 +92,9 @@ class ReplicationState:
         pause_version: The shard entry version at which it was directed to pause writes.
         caught_up_set: A proposed in-sync set that can now be committed, because enough of its replicas have
             all of this primary's acknowledged writes.
-        supports_migration: Release 0.6.0 migrates slots only between primaries that report this.
+        supports_migration: Unused; it only reserves its wire name.
         export: The progress of its slot export, if there is one.
-        entry_version: The shard entry version that it has applied; 0 if not reported.
+        entry_version: The shard entry version that it has applied; 0 before the first.
         data_version: The latest shard entry version in which it was the primary or had all of the primary's
             data. The data files record it too. 0 if unknown.
         up_to_date_replicas: For a primary, the replicas that have everything that the primary had
@@ -115,7 +115,7 @@ class ReplicationState:
         obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
             persistence. 0 if none did, and once it has rejoined its shard.
         evicts_any_key: It has an `allkeys-*` policy.
-        delays: What slows it down. Its bus adds the delays that only the bus can measure.
+        delays: Its disk and CPU delays. Its bus adds those that only the bus can measure.
     """
 
     upstream_run_id: RunId | None = None

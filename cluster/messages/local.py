@@ -311,7 +311,7 @@ class BusStatus:
 
     Attributes:
         waits: Includes the shards without a primary only if this host `is_coordinator`.
-        is_coordinator: None in release 0.6.0.
+        is_coordinator: Always set. The default is None, so that False is not omitted on the wire.
         unlinked: This host's nodes that are not connected to the bus.
         pubsub_gaps: How often this bus has restored a lost pub/sub link to another host.
         delayed: The running nodes of all hosts that have a slow disk or a throttled CPU.

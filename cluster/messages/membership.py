@@ -68,7 +68,7 @@ class RemoveHostRequest:
 class MembershipReply:
     """The reply to every membership request. `problem` is empty on success.
 
-    `version` is the coordinator's cluster map version at that point; 0 if it is not reported.
+    `version` is the coordinator's cluster map version at that point; 0 if the request did not reach it.
     """
 
     wire_name = "MembersChanged"

@@ -31,7 +31,7 @@ def missing_report(cluster_map: ClusterMap, incarnations: IncarnationTable) -> s
         if not _is_up(member.node_id, incarnations):
             return f"{name} to be up; if its host is lost, run `pycluster recover`"
         if incarnations.memory_of(member.node_id) is None:
-            return f"{name} to report its memory; after an upgrade, run `pycluster restart --rolling` there"
+            return f"{name} to report its memory"
     return ""
 
 

@@ -50,9 +50,8 @@ async def count_clients(directory: Path) -> dict[int, int]:
     if problem := reply.get("problem"):
         log.warning("cannot count the clients of the previous proxy: %s", problem)
         return {}
-    # A proxy of release 0.6.0 does not count its TLS clients.
     return {
-        int(port): max(stats["connected_clients"] - stats.get("tls_clients", 0), 0)
+        int(port): max(stats["connected_clients"] - stats["tls_clients"], 0)
         for port, stats in reply["ports"].items()
     }
 

@@ -150,7 +150,6 @@ class ShardState:
             paused_keys_count=state["stored_keys"] if self._pause_version else None,
             needs_full_sync=state["needs_full_sync"],
             caught_up_set=self._next_in_sync_set,
-            supports_migration=self._export is not None,
             export=None if self._export is None else self._export.report(),
             entry_version=self._entry_version,
             write_error=write_rejection_reason(self._engine),

@@ -134,9 +134,7 @@ class JoiningHost:
         from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerIdentity
         from pycluster.cluster.view import WILDCARD_HOSTS
 
-        new_identity = PeerIdentity(
-            host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX], reads_hidden=True
-        )
+        new_identity = PeerIdentity(host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX])
         target, cluster, secrets, local_host = discover_cluster(target, new_identity)
         if secrets is not None:
             cluster = attrs.evolve(cluster, secret=secrets.secret, settings=secrets.settings)
@@ -350,7 +348,7 @@ def query_cluster_info(
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
 
-    identity = identity or PeerIdentity(host_id=clock.new_node_id(), reads_hidden=True)
+    identity = identity or PeerIdentity(host_id=clock.new_node_id())
     return query_remote_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
 
 

@@ -21,8 +21,6 @@ POLL_INTERVAL_S = 0.05
 _REASONS = {
     "pending": "it lags, or runs another release than its primary",
     "disconnected": "its replication link is not up",
-    "ERR Unrecognized REPLCONF option: pycluster-compare": "it runs a release before 0.8.0",
-    "ERR Unrecognized REPLCONF option: pycluster-sample": "its primary runs a release before 0.8.0",
 }
 """The reason why a replica was not compared, by the last reply."""
 
@@ -48,7 +46,7 @@ def _check_shard(cluster: CheckContext, primary: NodeRecord) -> list[Finding]:
     if "pending" in states:
         reply = _send_replconf(cluster, "pycluster-sample", comparison_id, primary)
         if reply != "OK":
-            reason = _REASONS.get(reply, f"its primary sent no sample: {reply}")
+            reason = f"its primary sent no sample: {reply}"
             states = [reason if state == "pending" else state for state in states]
     deadline_s = time.monotonic() + SAMPLE_TIMEOUT_S
     while "pending" in states and time.monotonic() < deadline_s:

@@ -26,7 +26,7 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
         return ""
     if reply.number("aof_enabled"):
         return "has keys that are not on disk: its append-only file is missing"
-    # New keys wait for a save point. Before 0.6.0, the keys of a full sync did not count as changes.
+    # New keys wait for a save point.
     awaits_first_save = reply.number("rdb_changes_since_last_save") and not (
         reply.number("rdb_last_successful_save") or reply.number("rdb_last_load_keys_loaded")
     )

@@ -121,7 +121,7 @@ class HostState:
     @cached_property
     def peers(self) -> dict[HostRecord, FindingsReply]:
         """The reply or connection error of each other host; empty if the bus cannot query them."""
-        if not (self.saved and self.bus_status and self.versions) or self.bus_status.is_coordinator is None:
+        if not (self.saved and self.bus_status and self.versions):
             return {}
         errors = self.versions.problems
         others = [each for each in self.hosts if each.host_id != self.saved.host_id]

@@ -55,9 +55,8 @@ class PlainSockets:
         for sockets in self._by_port.values():
             _update_permissions(sockets, config)
         for port in sorted(self._missing_ports(config)):
-            # A running proxy may be from release 0.7.0, which never calls `listen`.
-            awaits_proxy = port in self._proxy_ports and lock_holder(directory.proxy_pid_file) is None
-            sockets = _listen(config.bind, port, is_deferred=awaits_proxy and has_other_hosts(directory))
+            is_deferred = port in self._proxy_ports and has_other_hosts(directory)
+            sockets = _listen(config.bind, port, is_deferred=is_deferred)
             self._by_port[port] = [*sockets, *_listen_unix(directory, config, port)]
 
     def descriptors(self, ports: Collection[int] | None = None) -> tuple[int, ...]:

@@ -220,9 +220,7 @@ class SupervisorRun:
     async def _handle_request(self, request: dict[str, Any]) -> dict[str, Any]:
         match request.get("t"):
             case "Ping":
-                # The `up` of release 0.7.0 requires `applies_plans`.
-                state = {"token": self._token, "is_coming_up": not self._host.is_serving}
-                return {"t": "Done", **state, "applies_plans": True}
+                return {"t": "Done", "token": self._token, "is_coming_up": not self._host.is_serving}
             case "Status":
                 return {"t": "Report", "report": (await self._host.report()).to_plain()}
             case "Findings":

@@ -158,7 +158,6 @@ class SimulatedNode:
             fence_version=self.fence_version,
             pause_version=self.pause_version,
             caught_up_set=self.proposed_in_sync_set if is_caught_up else (),
-            supports_migration=True,
             export=self.world.exports.report(self),
             entry_version=entry_version,
             data_version=self.data_version,

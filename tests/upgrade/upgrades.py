@@ -258,7 +258,7 @@ def report_release_with_damaged_data(cli: CommandLine) -> None:
 
 
 def test_down_gives_the_remote_replica_of_an_old_release_a_full_sync(hosts: tuple[Host, ...]) -> None:
-    first, second = both = hosts[:2]
+    first, second = hosts[:2]
     first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no")
     second.join(first, "--nodes", "1")
     wait_for_replicas(first, 1)

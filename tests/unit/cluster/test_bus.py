@@ -218,9 +218,7 @@ async def test_slot_move_reaches_source_and_target_before_other_nodes(
 
         async def report_export(frames: FrameStream, **export: object) -> None:
             report = ExportReport(**export) if export else None  # type: ignore[arg-type]
-            await frames.send(
-                encode(ReplicationStateUpdate(data=ReplicationState(supports_migration=True, export=report)))
-            )
+            await frames.send(encode(ReplicationStateUpdate(data=ReplicationState(export=report))))
 
         def owner_of_moved(frames: FrameStream) -> str:
             """Return the owner of the moved slots in this connection's view."""

@@ -29,7 +29,7 @@ class MigrationHarness(HostHarness):
     def __init__(self) -> None:
         super().__init__(cluster_map=planned_cluster_map(3, 0))
         for index in range(3):
-            self.start(index, supports_migration=True)
+            self.start(index)
         self.migrations = [self.request_migration(0, 1)]
 
     def request_migration(self, source: int, target: int, slots: tuple[SlotRange, ...] = MOVED) -> Migration:
@@ -54,7 +54,7 @@ class MigrationHarness(HostHarness):
     def report_export(self, index: int = 0, run: int = 1, **report: object) -> None:
         """Report the source's progress on the latest export directive."""
         export = ExportReport(import_id=self.last_directive.import_id, **report)  # type: ignore[arg-type]
-        self.report_state(index, run, supports_migration=True, export=export)
+        self.report_state(index, run, export=export)
 
 
 def test_migration_completes_when_the_target_has_caught_up():
@@ -110,7 +110,7 @@ class ReplicatedMigrationHarness(HostHarness):
     def __init__(self) -> None:
         super().__init__(cluster_map=planned_cluster_map(4, 1))
         for index in range(4):
-            self.start(index, supports_migration=True)
+            self.start(index)
         transfer = Transfer(source=self.shard(0).shard_id, target=self.shard(1).shard_id, slots=MOVED)
         started = self.host.begin_migration(transfer, now_ms=self.now_ms)
         assert started is not None
@@ -126,7 +126,7 @@ class ReplicatedMigrationHarness(HostHarness):
     def report_export(self, **report: object) -> None:
         """Report that the source has sent all keys."""
         export = ExportReport(import_id=self.exports[-1].import_id, keys_total=9, keys_sent=9, **report)  # type: ignore[arg-type]
-        self.report_state(0, supports_migration=True, export=export)
+        self.report_state(0, export=export)
 
 
 def test_cutover_waits_until_the_target_has_an_in_sync_replica():
@@ -241,7 +241,7 @@ def test_migration_restarts_after_a_failover_on_either_side(index):
     world.report_export(keys_total=10, keys_sent=10)
     world.exit_node(index)
     assert not world.migrations[0].is_done
-    world.start(index, run=2, supports_migration=True)
+    world.start(index, run=2)
     world.advance(5_000)
     (retried,) = world.imports()
     assert retried.import_id != started.import_id
@@ -318,9 +318,7 @@ def test_migration_waits_for_a_switchover_of_the_source():
     world.start_all()
     for index in range(6):
         upstream = None if index < 3 else world.shard(index).primary_run_id
-        world.report_state(
-            index, supports_migration=True, replication_id="first", offset=10, upstream_run_id=upstream
-        )
+        world.report_state(index, replication_id="first", offset=10, upstream_run_id=upstream)
     first, second = world.shard(0).shard_id, world.shard(1).shard_id
     switchover = world.host.begin_switchover(first, None, now_ms=world.now_ms)
     requested = world.host.begin_migration(

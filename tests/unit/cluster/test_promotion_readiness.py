@@ -160,18 +160,18 @@ def test_placement_does_not_count_a_replica_that_lacks_an_index():
 
 def test_cutover_waits_for_as_long_as_the_backfill_of_the_target_advances():
     world = MigrationHarness()
-    world.report_state(1, supports_migration=True, backfill=BUILDING)
+    world.report_state(1, backfill=BUILDING)
     world.report_export(keys_total=9, keys_sent=9)
     world.advance(2 * STALL_TIMEOUT_MS)
     assert (world.last_directive.pause_version, world.migrations[0].is_done) == (0, False)
-    world.report_state(1, supports_migration=True)
+    world.report_state(1)
     world.advance(250)
     assert world.last_directive.pause_version > 0
 
 
 def test_migration_fails_if_the_backfill_of_the_target_stalls():
     world = MigrationHarness()
-    world.report_state(1, supports_migration=True, backfill=STALLED)
+    world.report_state(1, backfill=STALLED)
     world.advance(1_000)
     assert world.migrations[0].problem.startswith(
         "the target has stopped building its search indexes at 40 %"

@@ -63,7 +63,7 @@ async def connect_primaries(spec: BusSpec) -> list[FrameStream]:
     """Connect all nodes and wait until each is the primary of its shard."""
     nodes = [(await join(spec, index))[0] for index in range(3)]
     for frames in nodes:
-        await frames.send(encode(ReplicationStateUpdate(data=ReplicationState(supports_migration=True))))
+        await frames.send(encode(ReplicationStateUpdate(data=ReplicationState())))
     while any(node.run_id is None for node in (await next_view(nodes[0])).nodes):
         pass
     return nodes
