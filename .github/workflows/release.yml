@@ -110,9 +110,35 @@ jobs:
           name: image-x86_64
           path: dist/pycluster-image.tar
 
+  # The Arm wheel is cross-compiled, so no other job runs it.
+  arm:
+    name: Test the Arm wheel
+    needs: build
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - uses: actions/download-artifact@v4
+        with:
+          name: wheel-aarch64
+          path: dist
+      - name: Install the wheel and the test dependencies
+        run: |
+          python -m venv build/installed
+          build/installed/bin/pip install --constraint scripts/constraints.txt "$(echo dist/pycluster-*.whl)[test]"
+      - name: Add the comparative benchmarks, which the wheel omits and a test of the hit rate imports
+        run: tar --create bench | tar --extract --skip-old-files --directory build/installed/lib/python*/site-packages/pycluster
+      - name: Run the Python tests of the first tier
+        run: build/installed/bin/pytest --tier 1 --numprocesses auto --dist loadfile --tb short
+
   publish:
     name: Publish on PyPI
-    needs: [check, try]
+    needs: [check, try, arm]
     if: startsWith(github.ref, 'refs/tags/v')
     runs-on: ubuntu-24.04
     environment: pypi

@@ -28,3 +28,9 @@ def test_workflow_runs_all_parts_and_only_the_weekly_one_changes_the_seed(name: 
     assert parts == [*range(1, len(parts) + 1)]
     options = job["steps"][-1]["with"]["options"]
     assert options == "--all --part ${{ matrix.part }}/${{ strategy.job-total }}" + seed
+
+
+def test_publishing_waits_for_the_tests_of_the_arm_wheel() -> None:
+    jobs = yaml.safe_load((WORKFLOWS / "release.yml").read_text())["jobs"]
+    assert "arm" in jobs["publish"]["needs"]
+    assert jobs["arm"]["runs-on"].endswith("-arm")
