@@ -11,11 +11,10 @@ from pathlib import Path
 
 import psutil
 
+from pycluster.chaos.local_host import START_TIMEOUT_S, LocalHost
 from pycluster.chaos.namespaces import Lan, run_ip_commands
-from pycluster.chaos.supervisors import START_TIMEOUT_S, Supervisor
 from pycluster.runtime.polling import poll
 from pycluster.runtime.secret_settings import move_secrets_to_env
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.monitoring.connections import control
 
@@ -27,7 +26,7 @@ STOP_TIMEOUT_S = 60
 PROCESS_INTERVAL_S = 0.005
 
 
-class Container:
+class Container(LocalHost):
     """A container on the first machine of ``lan``, whose ports are published on the second machine.
 
     Args:
@@ -38,18 +37,17 @@ class Container:
 
     def __init__(self, lan: Lan, volume: Path, options: Sequence[str]) -> None:
         self.machine, self.outside = lan.machines
-        self.directory = ClusterDirectory(volume / "pycluster-data")
+        super().__init__(volume / "pycluster-data", self.machine.address)
         self._volume, self._options, self._output = volume, options, volume / "output"
-        self._commands = Supervisor(self.directory, self.machine.address)
 
-    def launch(self) -> psutil.Process:
+    def launch(self, *options: str) -> psutil.Process:
         """Run the entry point, and return PID 1 as soon as it exists. Raises `StartError`."""
         path = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
         # The enclosing boot kills the container if this process crashes.
         prefix = (*self.machine.reboot(self._volume), "unshare", "--pid", "--fork", "--mount-proc")
         with self._output.open("wb") as output:
             self._runtime = subprocess.Popen(
-                [*prefix, *ENTRY_POINT, *COMMAND.split(), *self._options],
+                [*prefix, *ENTRY_POINT, *COMMAND.split(), *self._options, *options],
                 env={**move_secrets_to_env({})[0], "PATH": path},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -58,12 +56,13 @@ class Container:
             )
         # Both nsenter and unshare fork.
         self._init = self._wait_for_child(self._wait_for_child(psutil.Process(self._runtime.pid)))
-        self._commands.command_prefix = ("nsenter", f"--target={self._init.pid}", "-n", "-p", "-m", "-T")
+        # Commands run in the container, as with `docker exec`.
+        self.command_prefix = ("nsenter", f"--target={self._init.pid}", "-n", "-p", "-m", "-T")
         return self._init
 
-    def start(self) -> None:
+    def start(self, *options: str) -> None:
         """Run the entry point, and wait until the image's health check passes. Raises `StartError`."""
-        self.launch()
+        self.launch(*options)
         for _ in self._while_starting(0.5):
             # The supervisor may not be listening yet.
             with suppress(SupervisorError):
@@ -80,10 +79,6 @@ class Container:
             return self._runtime.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             return None
-
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
-        """Start a pycluster command in the container, like ``docker exec``."""
-        return self._commands.start_command(*args)
 
     def _wait_for_child(self, parent: psutil.Process) -> psutil.Process:
         return next(child for _ in self._while_starting(PROCESS_INTERVAL_S) for child in parent.children())

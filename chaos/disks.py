@@ -111,8 +111,15 @@ def private_tmpfs(path: Path, size_mb: int) -> Iterator[None]:
     when they exit, even after a crash.
     """
     unshare_mounts()
-    path.mkdir()
-    _run("mount", "-t", "tmpfs", "-o", f"size={size_mb}m,mode=700", "pycluster-chaos", str(path))
+    with mounted_tmpfs(path, size_mb << 20):
+        yield
+
+
+@contextmanager
+def mounted_tmpfs(path: Path, size_bytes: int) -> Iterator[None]:
+    """Mount a tmpfs in the current mount namespace during the block. Raises `OSError`."""
+    path.mkdir(exist_ok=True)
+    _run("mount", "-t", "tmpfs", "-o", f"size={size_bytes},mode=700", "pycluster-chaos", str(path))
     try:
         yield
     finally:

@@ -3,9 +3,10 @@
 import random
 import signal
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 
+from pycluster.chaos.local_host import describe_unhealthy
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -13,7 +14,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections import control
-from pycluster.supervisor.monitoring.report.report import SERVING, ClusterReport, NodeReport
+from pycluster.supervisor.monitoring.report.report import ClusterReport, NodeReport
 
 
 class ProcessFaults(FaultInjector):
@@ -122,24 +123,3 @@ FAULTS: Mapping[str, Callable[[ProcessFaults], str]] = {
     "failover": ProcessFaults.switch_over,
 }
 """The faults by name. Each returns a description of what it did."""
-
-
-def describe_unhealthy(nodes: Iterable[NodeReport], name: Callable[[NodeReport], str]) -> str:
-    """Describe the nodes that are not serving or not replicating, or return an empty string."""
-    return ", ".join(
-        f"{name(node)} is {node.state}{f', link {node.link}' if node.link else ''}"
-        for node in nodes
-        if node.state != SERVING or (node.role == "replica" and node.link != "up")
-    )
-
-
-@contextmanager
-def paused(*processes: ProcessIdentity) -> Iterator[None]:
-    """Pause processes with SIGSTOP during the block."""
-    try:
-        for process in processes:
-            process.send_signal(signal.SIGSTOP)
-        yield
-    finally:
-        for process in processes:
-            process.send_signal(signal.SIGCONT)

@@ -1,4 +1,4 @@
-"""A multi-host cluster on this machine. Each host has its own network namespace, directory and processes."""
+"""The harness for several hosts. Each has its own network namespace, directory and processes."""
 
 import shutil
 import subprocess
@@ -11,21 +11,14 @@ from pathlib import Path
 from typing import Self
 
 from pycluster.chaos.disks import DiskImage
-from pycluster.chaos.faults import describe_unhealthy, paused
+from pycluster.chaos.local_host import START_TIMEOUT_S, LocalHost
 from pycluster.chaos.namespaces import Lan, Machine
-from pycluster.chaos.supervisors import START_TIMEOUT_S, Supervisor
+from pycluster.chaos.signals import paused
 from pycluster.chaos.timeline import wait_for_health
-from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord, ShardRecord
 from pycluster.cluster.map.voters import desired_voter_count
 from pycluster.runtime.polling import poll
-from pycluster.shared_state.initial_state import STATE_FILE_NAME
-from pycluster.shared_state.state_file import load
-from pycluster.shared_state.state_format import to_persistent_state
-from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
-from pycluster.supervisor.monitoring.connections import control
-from pycluster.supervisor.processes.lifeline import last_error_line
 
 PORT, BUS_PORT = 7000, 17000
 FAULTY_START_S = 15.0
@@ -34,39 +27,18 @@ SHARDS = 2
 """Every host runs a node of each shard, and the two primaries are on different hosts."""
 
 
-def load_persistent_state(directory: Path) -> PersistentState:
-    """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
-    return to_persistent_state(load(directory / STATE_FILE_NAME)[1], lambda: "")
-
-
 def primary_host_ids(cluster_map: ClusterMap) -> set[str]:
     """Return the ids of the hosts that run a primary."""
     return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}
 
 
-class Host:
+class Host(LocalHost):
     """One cluster host, running on its own simulated machine."""
 
     def __init__(self, machine: Machine, path: Path) -> None:
+        super().__init__(path, machine.address)
         self.machine = machine
-        self.directory = ClusterDirectory(path)
         self.disk: DiskImage | None = None
-        self._supervisor = Supervisor(self.directory, machine.address)
-
-    @property
-    def name(self) -> str:
-        """The name shown in reports, which is the host's IP address."""
-        return self.machine.address
-
-    @property
-    def cluster_map(self) -> ClusterMap:
-        """The cluster map that this host's bus has persisted."""
-        return load_persistent_state(self.directory.path).committed_map
-
-    @property
-    def host_id(self) -> str:
-        """The host's id in the cluster map."""
-        return load_persistent_state(self.directory.path).host_id
 
     def start(self, *options: str) -> None:
         """Start this host and wait until it serves. The host exits when this process exits.
@@ -78,8 +50,7 @@ class Host:
         self._launch(*address_options, *options)
 
     def _launch(self, *options: str) -> None:
-        with self.machine.in_namespace():
-            self._supervisor.start(*options)
+        super().start(*options)
 
     def join(self, other: "Host", *options: str) -> None:
         """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
@@ -88,40 +59,39 @@ class Host:
 
     def stop(self) -> None:
         """Stop this host gracefully, and wait until its supervisor has exited."""
-        self._supervisor.close()
+        self.close()
 
     def kill(self) -> None:
         """Kill all of the host's processes at once, simulating a power failure."""
         self.machine.kill_all()
-        self._supervisor.close()
+        self.close()
 
     def power_cut(self) -> None:
         """Reboot the machine without starting the host. A ``disk`` keeps only its synced data."""
         self.kill()
         if self.disk is not None:
             self.disk.lose_unsynced_data()
-        self._supervisor.command_prefix = self.machine.reboot(self.directory.path.parent)
+        self.command_prefix = self.machine.reboot(self.directory.path.parent)
 
     def preload(self, library: Path) -> None:
         """Load a shared library into the host's new processes, until the next power cut."""
-        self._supervisor.command_prefix += ("env", f"LD_PRELOAD={library}")
+        self.command_prefix += ("env", f"LD_PRELOAD={library}")
 
     def frozen(self) -> AbstractContextManager[None]:
         """Pause all of the host's processes during the block, simulating a paused virtual machine."""
         return paused(*self.machine.processes())
 
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
+    def start_command(self, *args: str, pass_fds: Sequence[int] = ()) -> "subprocess.Popen[str]":
         """Start a pycluster command on this host."""
         with self.machine.in_namespace():
-            return self._supervisor.start_command(*args)
+            return super().start_command(*args, pass_fds=pass_fds)
 
-    def health_problems(self) -> str:
-        """Describe the host's unhealthy nodes, or return an empty string if there are none."""
-        try:
-            nodes = control.request_report(self.directory.control_socket).nodes
-        except SupervisorError as exc:
-            return f"host {self.name}: {exc}"
-        return describe_unhealthy(nodes, lambda node: f"{self.name}:{node.port}")
+
+def power_cut(*hosts: Host) -> None:
+    """Reboot ``hosts``. Their processes are suspended first, so that none can react."""
+    with paused(*(process for host in hosts for process in host.machine.processes())):
+        for host in hosts:
+            host.power_cut()
 
 
 BootFault = Callable[[Host], AbstractContextManager[object]]
@@ -213,13 +183,11 @@ class HostCluster:
         """
         machines = [host.machine for host in hosts]
         others = [each for each in self.lan.machines if each not in machines]
-        processes = [process for each in machines for process in each.processes()]
         with ThreadPoolExecutor(len(hosts)) as threads, ExitStack() as faults:
             # A machine without power sends no TCP resets.
             with self.lan.drop_packets(others, machines):
-                with self.lan.drop_packets(machines, others), paused(*processes):
-                    for host in hosts:
-                        host.power_cut()
+                with self.lan.drop_packets(machines, others):
+                    power_cut(*hosts)
                 if fault is not None:
                     for host in hosts:
                         faults.enter_context(fault(host))
@@ -239,10 +207,8 @@ class HostCluster:
         Raises:
             StartError: The rebalance failed or timed out.
         """
-        rebalance = self.hosts[0].start_command("rebalance")
-        problem = last_error_line(rebalance)
-        if rebalance.returncode:
-            raise StartError(problem)
+        if error := self.hosts[0].run_command("rebalance"):
+            raise StartError(error)
         for _ in poll(START_TIMEOUT_S):
             cluster_map = self.cluster_map
             primaries = (

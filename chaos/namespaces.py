@@ -8,7 +8,6 @@ import ctypes
 import math
 import os
 import queue
-import signal
 import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,16 +19,15 @@ import attrs
 import psutil
 
 from pycluster.chaos.boot import boot
+from pycluster.chaos.signals import stop_processes
 from pycluster.chaos.slow_link import NICENESS, SlowLink, link_process
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.processes.process import wait_for_exit
 
 T = TypeVar("T")
 
 SUBNET = "10.77.0"
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
 MS_REC, MS_PRIVATE = 0x4000, 0x40000
-EXIT_TIMEOUT_MS = 10_000
 BLACKHOLE_MAC = "02:00:00:00:00:00"
 """A MAC address that no machine has, used to drop packets."""
 
@@ -87,9 +85,7 @@ class Machine:
         """Kill all processes on this machine at once, simulating a power failure."""
         # Repeat, because a process may fork before it is killed.
         while processes := self.processes():
-            for process in processes:
-                process.send_signal(signal.SIGKILL)
-            wait_for_exit(processes, timeout_ms=EXIT_TIMEOUT_MS)
+            stop_processes(*processes)
 
     def reboot(self, folder: Path) -> tuple[str, ...]:
         """Kill all processes, and boot with a new boot clock, new process IDs and an empty `/tmp`.
@@ -165,10 +161,9 @@ class Lan:
             for source, others in routes:
                 run_ip_commands(source, *(f"neighbour del {each.address} dev eth0" for each in others))
 
-    @contextmanager
     def drop_tcp_except_ports(
         self, sources: Iterable[Machine], targets: Sequence[Machine], port: int
-    ) -> Iterator[None]:
+    ) -> AbstractContextManager[None]:
         """Drop the TCP segments from ``sources`` to ``targets``, except those from or to ``port``."""
         rules = [
             f"to {target.address} ipproto tcp {selector}"
@@ -179,11 +174,7 @@ class Lan:
                 "priority 2 blackhole",
             )
         ]
-        with ExitStack() as stack:
-            for source in sources:
-                run_ip_commands(source, *(f"rule add {rule}" for rule in rules))
-                stack.callback(run_ip_commands, source, *(f"rule del {rule}" for rule in reversed(rules)))
-            yield
+        return routing_rules(sources, *rules)
 
     @contextmanager
     def partition(self, side: Sequence[Machine], other_side: Sequence[Machine]) -> Iterator[None]:
@@ -249,6 +240,16 @@ class Lan:
                 self._diverted_ports[machine] = f"{machine.hub_port}-far"
                 stack.callback(self._diverted_ports.pop, machine)
             yield
+
+
+@contextmanager
+def routing_rules(sources: Iterable[Machine], *rules: str) -> Iterator[None]:
+    """Apply ``ip rule`` entries to the packets from ``sources`` during the block."""
+    with ExitStack() as stack:
+        for source in sources:
+            run_ip_commands(source, *(f"rule add {rule}" for rule in rules))
+            stack.callback(run_ip_commands, source, *(f"rule del {rule}" for rule in reversed(rules)))
+        yield
 
 
 def run_ip_commands(machine: Machine, *commands: str) -> None:

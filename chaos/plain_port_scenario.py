@@ -22,9 +22,7 @@ WRITE_COUNT = 20
 def add_plain_port(hosts: list[Host]) -> None:
     """Make every host serve the plain port and hold its data. Raises `UnexpectedBehaviorError` on failure."""
     for host in hosts:
-        command = host.start_command("up", "--plain-port", str(PLAIN_PORT))
-        problem = command.communicate()[1].strip()
-        if command.returncode:
+        if problem := host.run_command("up", "--plain-port", str(PLAIN_PORT)):
             raise UnexpectedBehaviorError(f"cannot add a plain port to host {host.name}: {problem}")
 
 

@@ -35,8 +35,11 @@ SO_SNDBUFFORCE, SO_RCVBUFFORCE = 32, 33
 
 
 @contextmanager
-def link_process(pairs: Iterable[tuple[str, str]], delay_ms: float, loss: float = 0.0) -> Iterator[None]:
+def link_process(pairs: Iterable[tuple[str, str]], delay_ms: float, loss: float = 0.0) -> Iterator[int]:
     """Run a `SlowLink` for each pair of interfaces, in a process that does not share the caller's GIL.
+
+    Yields:
+        The pid of the process.
 
     Raises:
         OSError: The process failed to start.
@@ -46,7 +49,7 @@ def link_process(pairs: Iterable[tuple[str, str]], delay_ms: float, loss: float 
         try:
             if process.stdout is None or not process.stdout.readline():
                 raise OSError("the process that delays packets did not start")
-            yield
+            yield process.pid
         finally:
             process.kill()
 

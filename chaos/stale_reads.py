@@ -14,10 +14,10 @@ import attrs
 from pycluster.chaos import planned_steps
 from pycluster.chaos.direct_clients import DirectClient, Keys
 from pycluster.chaos.direct_workload import DirectWorkload
-from pycluster.chaos.faults import paused
 from pycluster.chaos.history import Transaction
 from pycluster.chaos.planned_steps import StepResult
 from pycluster.chaos.scenarios import RECOVERY_TIMEOUT_S, SkippedError, UnexpectedBehaviorError
+from pycluster.chaos.signals import paused
 from pycluster.chaos.timeline import FaultInjector
 from pycluster.chaos.topology import Endpoint, Topology
 from pycluster.cluster.map.cluster_map import ShardRecord

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import attrs
 
 from pycluster.chaos.boot import record_holder
-from pycluster.chaos.hosts import load_persistent_state
+from pycluster.chaos.local_host import load_persistent_state
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig

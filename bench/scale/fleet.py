@@ -15,13 +15,13 @@ from pycluster.bench.scale.network import ZONES, ZonedNetwork, zoned_network
 from pycluster.bench.scale.priority import VOTER_PRIORITY, set_priority
 from pycluster.bench.scale.results import log
 from pycluster.bench.wire import Connection
-from pycluster.chaos.hosts import BUS_PORT, PORT, Host, load_persistent_state
+from pycluster.chaos.hosts import PORT, Host
+from pycluster.chaos.local_host import load_persistent_state
 from pycluster.client import Cluster
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.adoption import lock_holder
-from pycluster.supervisor.processes.lifeline import last_error_line
 
 NODES_PER_HOST = 2
 NODE_TIMEOUT_MS = 2_000
@@ -94,7 +94,10 @@ class Fleet:
     def shrink_to(self, count: int) -> None:
         """Drain and remove the hosts that joined last. Raises `BenchError` if the cluster refuses."""
         leaving = self.hosts[count:]
-        self._run_command("remove-host", *(host.name for host in leaving))
+        if error := self.hosts[0].run_command(
+            "remove-host", *(host.name for host in leaving), timeout_s=None
+        ):
+            raise BenchError(error)
         self.kill(leaving)
         self.wait_until_settled()
 
@@ -159,23 +162,13 @@ class Fleet:
             *("--consistency", "acknowledged", "--cluster-node-timeout", str(NODE_TIMEOUT_MS)),
         )
 
-    def _run_command(self, *args: str) -> None:
-        command = self.hosts[0].start_command(*args)
-        problem = last_error_line(command)
-        if command.returncode:
-            raise BenchError(f"`{args[0]}` failed: {problem}")
-
     def _add_host(self) -> Host:
         machine = self.network.machines[len(self.hosts)]
         self.hosts.append(host := Host(machine, self._folder / machine.address))
         return host
 
     def _join(self, host: Host) -> None:
-        first = self.hosts[0]
-        host.start(
-            *("--join", f"{first.machine.address}:{BUS_PORT}", "--zone", self.zone_of(host)),
-            *("--secret-file", str(first.directory.path / "secret"), "--nodes", str(self.nodes_per_host)),
-        )
+        host.join(self.hosts[0], "--zone", self.zone_of(host), "--nodes", str(self.nodes_per_host))
         if (number := self.hosts.index(host) + 1) % JOINS_PER_PROGRESS_LINE == 0:
             self._log_progress(f"host {number} has joined")
 

@@ -1,14 +1,14 @@
 """A network of three zones. Each zone is a bridge, and each pair of zones has a link with a delay."""
 
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import combinations
 from pathlib import Path
 
 from pycluster.bench.errors import BenchError
+from pycluster.bench.scale.priority import LINK_PRIORITY, set_priority
 from pycluster.chaos.namespaces import Lan, Machine, run_ip_commands
+from pycluster.chaos.slow_link import link_process
 
 ZONES = ("a", "b", "c")
 DELAY_MS = 1
@@ -74,12 +74,10 @@ def _link_zones(hub: Machine, first: str, second: str) -> Iterator[None]:
             f"link set {end} up",
             *_attach(port, zone),
         )
-    argv = [sys.executable, "-m", "pycluster.bench.scale.zone_link", *ends, str(DELAY_MS)]
-    with hub.in_namespace():
-        link = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
-    with link:
-        if link.stdout is None or not link.stdout.readline():
-            raise BenchError(f"the link between the zones {first} and {second} did not start")
+    with ExitStack() as stack:
+        with hub.in_namespace():
+            pid = stack.enter_context(link_process([(ends[0], ends[1])], DELAY_MS))
+        set_priority(pid, LINK_PRIORITY)
         yield
 
 

@@ -1,7 +1,6 @@
 """The temporary clusters of the matrix: several hosts in network namespaces, or one host on loopback."""
 
 import shutil
-import subprocess
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
@@ -20,12 +19,11 @@ from pycluster.chaos.boot import record_holder
 from pycluster.chaos.boot_faults import COMPILER
 from pycluster.chaos.container import CACHE_PORT, FIREWALL, REDIS_PORT, Container, running_container
 from pycluster.chaos.disks import DiskImage, image_on_volume, private_tmpfs
-from pycluster.chaos.faults import describe_unhealthy
 from pycluster.chaos.hosts import PORT, SHARDS, HostCluster
+from pycluster.chaos.local_host import LocalHost
 from pycluster.chaos.matrix.database import SourceDatabase, postgres_problem
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS, KEYSPACES, Port
 from pycluster.chaos.namespaces import Lan
-from pycluster.chaos.supervisors import Supervisor
 from pycluster.chaos.timeline import RecoveryTimeoutError, wait_for_health
 from pycluster.chaos.topology import Endpoint, PortKind, Topology
 from pycluster.client import Cluster
@@ -37,9 +35,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.probe import Target
-from pycluster.supervisor.processes.lifeline import last_error_line
 
 COMPRESSED_MAXMEMORY_BYTES = 4 << 20
 FULL_MAXMEMORY_BYTES = 256 << 20
@@ -49,7 +45,6 @@ SHIFT_MAXMEMORY_BYTES = 48 << 20
 SLOW_NODE_TIMEOUT_S = 4
 CONNECT_TIMEOUT_S = 5.0
 """Longer than the client's default, because the TLS handshakes of all cells compete for one GIL."""
-COMMAND_TIMEOUT_S = 180
 PLAN_TIMEOUT_S = 180
 OPTIONAL_PROGRAMS = (COMPILER, FIREWALL)
 PUBLISHED_PORTS = {Port.REDIS: REDIS_PORT, Port.CACHE: CACHE_PORT}
@@ -222,13 +217,14 @@ class Deployment(ABC):
     database: SourceDatabase
     """Set by the runner before the first workload that needs PostgreSQL."""
 
-    def __init__(self, directories: Sequence[ClusterDirectory], addresses: Sequence[str], port: int) -> None:
-        self._load(directories)
-        path = directories[0].path
+    def __init__(self, hosts: Sequence[LocalHost], port: int = PORT) -> None:
+        self.first_host = hosts[0]
+        self._load(hosts)
+        path = self.first_host.directory.path
         is_secured = bool(open_cluster(path)[1].settings.get("tls-cert-file"))
         self.admin = Access("default", path) if is_secured else None
         self.application = Access(APPLICATION_USER, path) if is_secured else None
-        self._addresses = addresses
+        self._addresses = [each.name for each in hosts]
         self._base_port = port
         self.seeds = [
             (each.target.host, each.target.port)
@@ -238,39 +234,12 @@ class Deployment(ABC):
         self._first_primaries = {each.shard_id: each.primary_id for each in self.topology.cluster_map.shards}
 
     @abstractmethod
-    def start_supervisor(self) -> None:
-        """Run ``up`` on the first host, whose supervisor has exited. Raises `StartError`."""
-
-    @abstractmethod
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
-        """Start a pycluster command on the first host."""
-
-    @abstractmethod
     def health_problems(self) -> str:
         """Describe the nodes that are not serving or not in sync, or return an empty string."""
 
     def all_directories(self) -> Sequence[ClusterDirectory]:
         """Return the directories of the hosts, including those that an event may add."""
         return self.directories
-
-    def run_command(self, *args: str) -> str:
-        """Run a pycluster command on the first host. Return its error, or an empty string on success.
-
-        Raises:
-            SupervisorError: The command crashed or hung, which must not be mistaken for a refusal.
-        """
-        process, name = self.start_command(*args), f"`{' '.join(args)}`"
-        try:
-            errors = process.communicate(timeout=COMMAND_TIMEOUT_S)[1]
-        except subprocess.TimeoutExpired as exc:
-            raise SupervisorError(f"{name} did not finish within {COMMAND_TIMEOUT_S} s") from exc
-        finally:
-            process.kill()
-            process.wait()
-        error = errors.strip().rpartition("\n")[2]
-        if process.returncode and not error.startswith("pycluster: "):
-            raise SupervisorError(f"{name} crashed with status {process.returncode}: {error}")
-        return f"{name} failed: {error.removeprefix('pycluster: ')}" if process.returncode else ""
 
     def running_node(self, node_id: str) -> adoption.RunningNode | None:
         """Return a node's process and its `run_id`, or None if the node is not running."""
@@ -331,8 +300,8 @@ class Deployment(ABC):
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(file, copy)
 
-    def _load(self, directories: Sequence[ClusterDirectory]) -> None:
-        self.directories = directories
+    def _load(self, hosts: Sequence[LocalHost]) -> None:
+        self.directories = directories = [each.directory for each in hosts]
         self.topology = Topology(directories)
         self._nodes = {
             plan.node_id: (each, plan) for each in directories for plan in open_cluster(each.path)[1].nodes
@@ -358,15 +327,7 @@ class MultiHost(Deployment):
     def __init__(self, cluster: HostCluster) -> None:
         self.cluster = cluster
         self.disks = [each.disk for each in cluster.hosts if each.disk]
-        super().__init__(
-            [each.directory for each in cluster.hosts], [each.name for each in cluster.hosts], PORT
-        )
-
-    def start_supervisor(self) -> None:
-        self.cluster.hosts[0].start()
-
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
-        return self.cluster.hosts[0].start_command(*args)
+        super().__init__(cluster.hosts)
 
     def health_problems(self) -> str:
         return self.cluster.health_problems()
@@ -383,16 +344,7 @@ class PlacedHosts(Deployment):
         self.cluster = cluster
         self.founder = cluster.hosts.pop(0)
         cluster.hosts.append(self.founder)
-        self.first_host = cluster.hosts[0]
-        super().__init__(
-            [each.directory for each in cluster.hosts], [each.name for each in cluster.hosts], PORT
-        )
-
-    def start_supervisor(self) -> None:
-        self.first_host.start()
-
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
-        return self.first_host.start_command(*args)
+        super().__init__(cluster.hosts)
 
     def health_problems(self) -> str:
         cluster_map = self.cluster.cluster_map
@@ -414,27 +366,18 @@ class PlacedHosts(Deployment):
             RecoveryTimeoutError: The plan did not complete.
         """
         wait_for_health(self.health_problems, PLAN_TIMEOUT_S, RecoveryTimeoutError)
-        self._load([each.directory for each in self.cluster.hosts])
+        self._load(self.cluster.hosts)
 
 
 class SingleHost(Deployment):
     """One host on loopback, with two replicas per shard. It has no relay."""
 
-    def __init__(
-        self, directory: ClusterDirectory, supervisor: Supervisor, port: int, disk: DiskImage | None
-    ) -> None:
-        self._supervisor = supervisor
+    def __init__(self, host: LocalHost, port: int, disk: DiskImage | None) -> None:
         self.disks = [disk] if disk else []
-        super().__init__([directory], ["127.0.0.1"], port)
-
-    def start_supervisor(self) -> None:
-        self._supervisor.start()
-
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
-        return self._supervisor.start_command(*args)
+        super().__init__([host], port)
 
     def health_problems(self) -> str:
-        return _single_host_problems(self, replicas=2)
+        return self.first_host.health_problems(replicas=2)
 
 
 class ComposeService(Deployment):
@@ -444,16 +387,10 @@ class ComposeService(Deployment):
 
     def __init__(self, container: Container) -> None:
         self.container = container
-        super().__init__([container.directory], [container.outside.address], PORT)
-
-    def start_supervisor(self) -> None:
-        self.container.start()
-
-    def start_command(self, *args: str) -> "subprocess.Popen[str]":
-        return self.container.start_command(*args)
+        super().__init__([container])
 
     def health_problems(self) -> str:
-        return _single_host_problems(self, replicas=1)
+        return self.first_host.health_problems(replicas=1)
 
     def address(self, port: Port) -> tuple[str, int]:
         return self.container.outside.address, PUBLISHED_PORTS[port]
@@ -467,21 +404,6 @@ class ComposeService(Deployment):
     def fail_back(self) -> str:
         """Keep the current primaries, because no event depends on their position."""
         return ""
-
-
-def _single_host_problems(deployment: Deployment, *, replicas: int) -> str:
-    try:
-        nodes = control.request_report(deployment.directories[0].control_socket).nodes
-    except SupervisorError as exc:
-        return str(exc)
-    lagging = [
-        each.display_name
-        for each in deployment.topology.cluster_map.shards
-        if len(each.in_sync_set) < replicas
-    ]
-    return describe_unhealthy(nodes, lambda node: node.name) or ", ".join(
-        f"a replica of slots {name} is not in sync" for name in lagging
-    )
 
 
 @contextmanager
@@ -511,7 +433,8 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
             profile.hosts, options, spread=False, host_options=host_options, spare_count=1, disk=disk
         ) as cluster:
             placed = PlacedHosts(cluster)
-            if error := placed.run_command("up", "--placement", "auto", "--replicas", str(profile.replicas)):
+            placement = ("--placement", "auto", "--replicas", str(profile.replicas))
+            if error := placed.first_host.run_command("up", *placement):
                 raise SupervisorError(error)
             placed.wait_for_plan()
             yield placed
@@ -523,15 +446,17 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
             yield MultiHost(cluster)
         return
     with ExitStack() as stack:
-        directory = ClusterDirectory(Path(stack.enter_context(tempfile.TemporaryDirectory())) / "1")
-        image = stack.enter_context(disk(directory.path))
-        supervisor, port = Supervisor(directory, "127.0.0.1"), find_free_port_range(_METRICS_OFFSET + 1)
-        stack.callback(supervisor.close)
-        # Unlike closing the supervisor, `down` also stops the processes that have outlived theirs.
-        stack.callback(lambda: last_error_line(supervisor.start_command("down")))
+        host = LocalHost(Path(stack.enter_context(tempfile.TemporaryDirectory())) / "1")
+        image, port = (
+            stack.enter_context(disk(host.directory.path)),
+            find_free_port_range(_METRICS_OFFSET + 1),
+        )
+        stack.callback(host.close)
+        # Unlike closing the host, `down` also stops the processes that have outlived their supervisor.
+        stack.callback(host.run_command, "down")
         nodes = ("--nodes", str(3 * SHARDS), "--replicas", "2", "--port", str(port))
-        supervisor.start(*nodes, "--save", "", *_up_options(profile, port))
-        yield SingleHost(directory, supervisor, port, image)
+        host.start(*nodes, "--save", "", *_up_options(profile, port))
+        yield SingleHost(host, port, image)
 
 
 def _up_options(profile: Profile, base_port: int) -> list[str]:

@@ -6,7 +6,7 @@ import socket
 import ssl
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
@@ -21,8 +21,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos import hosts as chaos_hosts
 from pycluster.chaos.boot import record_holder
-from pycluster.chaos.faults import paused
-from pycluster.chaos.namespaces import Machine
+from pycluster.chaos.namespaces import Machine, routing_rules
 from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
@@ -60,7 +59,7 @@ class Host(chaos_hosts.Host):
         This replaces `cli`. The pid records of the new boot are valid only for commands that `cli` runs.
         """
         super().power_cut()
-        self.cli = attrs.evolve(self.cli, command_prefix=self._supervisor.command_prefix)
+        self.cli = attrs.evolve(self.cli, command_prefix=self.command_prefix)
 
     def preload(self, library: Path) -> None:
         """Load a shared library into the host's new processes, including those of `cli`."""
@@ -170,13 +169,6 @@ class Host(chaos_hosts.Host):
         return None, "; ".join(errors)
 
 
-def power_cut(*hosts: Host) -> None:
-    """Reboot `hosts`. Their processes are suspended first, so that none can react."""
-    with paused(*(process for host in hosts for process in host.machine.processes())):
-        for host in hosts:
-            host.power_cut()
-
-
 @contextmanager
 def running_witness(host: Host, other: Host) -> Iterator[subprocess.Popen[bytes]]:
     """Run `host` in the foreground as a witness in the cluster of `other`, until the block exits."""
@@ -191,16 +183,10 @@ def running_witness(host: Host, other: Host) -> Iterator[subprocess.Popen[bytes]
             process.send_signal(signal.SIGTERM)
 
 
-@contextmanager
-def blocked_replication(clients: Iterable[Host], server: Host) -> Iterator[None]:
+def blocked_replication(clients: Iterable[Host], server: Host) -> AbstractContextManager[None]:
     """Drop the packets from `clients` to the node ports of `server`; the buses stay connected."""
-    rule = f"to {server.machine.address} ipproto tcp dport {PORT}-{PORT + 99} blackhole".split()
-    with ExitStack() as stack:
-        for client in clients:
-            command = [*client.machine.command_prefix, "ip", "rule"]
-            subprocess.run([*command, "add", *rule], check=True)
-            stack.callback(subprocess.run, [*command, "del", *rule], check=True)
-        yield
+    rule = f"to {server.machine.address} ipproto tcp dport {PORT}-{PORT + 99} blackhole"
+    return routing_rules([client.machine for client in clients], rule)
 
 
 def connect(address: str, port: int, **options: Any) -> Any:

@@ -12,10 +12,11 @@ from typing import Any
 import pytest
 import redis
 from hosts.checklist import PASSWORD, Setup
-from hosts.machines import Host, power_cut, wait_for_placement
+from hosts.machines import Host, wait_for_placement
 from support.advice import wait_for_report
 from support.waiting import wait_until
 
+from pycluster.chaos.hosts import power_cut
 from pycluster.chaos.namespaces import SUBNET, Lan
 from pycluster.chaos.replicas.comparison import compare_cluster
 from pycluster.chaos.topology import Topology

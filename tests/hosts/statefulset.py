@@ -16,7 +16,7 @@ from support.certificates import Authority
 from support.chart import Objects, render
 from support.kubernetes_api import serve
 
-from pycluster.chaos.hosts import load_persistent_state
+from pycluster.chaos.local_host import load_persistent_state
 from pycluster.chaos.namespaces import Machine
 from pycluster.cluster.map.cluster_map import ClusterMap
 

@@ -19,7 +19,7 @@ import pytest
 import redis
 from hosts.checklist import APPLICATION_LOGIN, PASSWORD
 from hosts.diagnosis import METRICS_PORT, DiagnosedCluster
-from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, power_cut
+from hosts.machines import BUS_PORT, PORT, Host, blocked_replication
 from hosts.runbook import CACHE_PORT, REDIS_PORT
 from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
@@ -27,7 +27,8 @@ from support.machine_memory import RESERVE_MIB, MachineMemory
 from support.programs import require_program
 from support.waiting import wait_until
 
-from pycluster.chaos.disks import fill_disk
+from pycluster.chaos.disks import fill_disk, mounted_tmpfs
+from pycluster.chaos.hosts import power_cut
 from pycluster.chaos.namespaces import Lan, run_ip_commands
 from pycluster.supervisor.processes.process import kill_all
 
@@ -43,10 +44,7 @@ def run_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedC
         except OSError as exc:
             pytest.skip(f"network namespaces are not permitted here ({exc})")
         cluster = DiagnosedCluster(lan, tmp_path_factory.mktemp("causes"))
-        subprocess.run(
-            ["mount", "-t", "tmpfs", "-o", "size=128m,mode=700", "tmpfs", cluster.faulty.folder], check=True
-        )
-        stack.callback(subprocess.check_call, ["umount", "--lazy", str(cluster.faulty.folder)])
+        stack.enter_context(mounted_tmpfs(cluster.faulty.folder, 128 << 20))
         for machine in lan.machines:
             stack.callback(machine.kill_all)
         cluster.start()

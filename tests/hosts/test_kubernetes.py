@@ -15,7 +15,7 @@ from support.certificates import Authority
 from support.chart import Objects, job, render
 from support.waiting import attempts_until_timeout, wait_until
 
-from pycluster.chaos.hosts import load_persistent_state
+from pycluster.chaos.local_host import load_persistent_state
 from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.cluster.map.placement_changes import is_placement_pending
 

@@ -13,7 +13,7 @@ from hosts.machines import Host, blocked_replication, connect, wait_for_replicas
 from support.command_line import pycluster
 from support.waiting import wait_until
 
-from pycluster.chaos.hosts import load_persistent_state
+from pycluster.chaos.local_host import load_persistent_state
 from pycluster.chaos.namespaces import Lan
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.messages.peers import Ballot

@@ -2,8 +2,10 @@
 
 import json
 
-from hosts.machines import Host, power_cut, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
+
+from pycluster.chaos.hosts import power_cut
 
 
 def test_hosts_start_one_after_the_other_after_a_power_cut(hosts: tuple[Host, ...]) -> None:

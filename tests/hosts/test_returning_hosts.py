@@ -9,7 +9,7 @@ import redis
 from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
-from pycluster.chaos.hosts import load_persistent_state
+from pycluster.chaos.local_host import load_persistent_state
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.directory import adoption

@@ -4,6 +4,7 @@ import random
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,8 @@ from differential.wire import Wire, encode
 from interchange.aof_helpers import digest, info, start_with_aof
 from support.ports import free_port
 from support.waiting import wait_until
+
+from pycluster.chaos.disks import mounted_tmpfs
 
 WRITERS = 8
 KILLS = 4
@@ -85,16 +88,13 @@ def test_acknowledged_writes_survive_repeated_crashes(tmp_path: Path) -> None:
 def small_disk(tmp_path: Path) -> Iterator[Path]:
     """A small tmpfs that is nearly full until its ``ballast`` file is deleted."""
     folder = tmp_path / "disk"
-    folder.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(folder)]
-    mounted = subprocess.run(mount, capture_output=True, text=True, check=False)
-    if mounted.returncode != 0:
-        pytest.skip(f"cannot mount a tmpfs: {mounted.stderr.strip()}")
-    try:
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(mounted_tmpfs(folder, DISK_BYTES))
+        except OSError as exc:
+            pytest.skip(f"cannot mount a tmpfs: {exc}")
         (folder / "ballast").write_bytes(bytes(DISK_BYTES - (1 << 20)))
         yield folder
-    finally:
-        subprocess.run(["umount", str(folder)], check=True)
 
 
 def assert_survives_crash(expected_digest: bytes, server: Server, restart: Callable[[], Server]) -> None:

@@ -14,20 +14,18 @@ from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from support.waiting import wait_until
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos import planned_steps
-from pycluster.chaos.faults import describe_unhealthy, paused
+from pycluster.chaos.local_host import LocalHost
 from pycluster.chaos.replicas.comparison import compare_cluster
 from pycluster.chaos.replicas.expiring_writes import ExpiringWrites
-from pycluster.chaos.supervisors import Supervisor
+from pycluster.chaos.signals import paused, stop_processes
+from pycluster.chaos.timeline import wait_for_health
 from pycluster.chaos.topology import Topology
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
-from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.monitoring.connections import control
-from pycluster.supervisor.processes.process import wait_for_exit
 
 PERSISTENCE = {"snapshots": (), "aof": ("--appendonly", "yes")}
 NODE_COUNT = 6
@@ -36,15 +34,13 @@ BATCHES_BEFORE, BATCHES_AFTER, BATCH_PAUSE_S = 20, 4, 0.03
 STALL_S = 0.5
 SAVE_PROBABILITY = 0.7
 MIGRATED_SLOTS_MAX = 2_000
-TIMEOUT_S = 150
 
 
 class Rounds:
     """Three shards with one replica each, and a client that writes all the time."""
 
     def __init__(self, folder: Path, seed: str) -> None:
-        self._directory = ClusterDirectory(folder / "data")
-        self._supervisor = Supervisor(self._directory, "127.0.0.1")
+        self._host = LocalHost(folder / "data")
         self._seed, self._rng = seed, random.Random(seed)
         self._batch_count = 0
         self._last_error: ClusterError | None = None
@@ -55,15 +51,15 @@ class Rounds:
         port, stop = find_free_port_range(NODE_COUNT), threading.Event()
         shape = f"--nodes {NODE_COUNT} --replicas 1 --port {port} --cluster-databases 2".split()
         self._save_command = "BGREWRITEAOF" if persistence == "aof" else "BGSAVE"
-        with closing(self._supervisor):
-            self._supervisor.start(*shape, *PERSISTENCE[persistence])
-            self._topology = Topology([self._directory])
+        with closing(self._host):
+            self._host.start(*shape, *PERSISTENCE[persistence])
+            self._topology = Topology([self._host.directory])
             with Cluster("127.0.0.1", port, decode_responses=True) as client, ThreadPoolExecutor(1) as thread:
                 writes = ExpiringWrites(client, "storm:", random.Random(self._seed))
                 writes.create_indexes()
                 writer = thread.submit(self._write, writes, stop)
                 try:
-                    wait_until(self._is_healthy, "a healthy cluster")
+                    self._wait_until_healthy()
                     yield
                 finally:
                     stop.set()
@@ -83,7 +79,7 @@ class Rounds:
                 planned_steps.send(self._topology, node_id, self._save_command)
         self._wait_for_batches(BATCHES_BEFORE)
         FAULTS[fault](self)
-        wait_until(self._is_healthy, f"a healthy cluster after {fault}")
+        self._wait_until_healthy()
         self._wait_for_batches(BATCHES_AFTER)
         count = compare_cluster(self._topology)
         assert count, "the cluster has no data to compare"
@@ -92,11 +88,8 @@ class Rounds:
     def kill(self, *, roles: Iterable[str]) -> None:
         """Kill nodes with SIGKILL. They are suspended first, so that none can react."""
         processes = [self._process(role) for role in roles]
-        for process in processes:
-            process.send_signal(signal.SIGSTOP)
-        for process in processes:
-            process.send_signal(signal.SIGKILL)
-        assert wait_for_exit(processes, timeout_ms=1_000 * TIMEOUT_S) == []
+        with paused(*processes):
+            assert stop_processes(*processes)
 
     def kill_stalled_replica(self) -> None:
         """Kill a replica that has missed writes, and delay its link by suspending the primary."""
@@ -115,7 +108,7 @@ class Rounds:
     def down_and_up(self) -> None:
         """Stop the cluster, and start it from its files."""
         self._run("down")
-        self._supervisor.start()
+        self._host.start()
 
     def migrate(self) -> None:
         """Move slots from the largest other shard into the chosen shard."""
@@ -136,14 +129,11 @@ class Rounds:
         return process
 
     def _run(self, *args: str) -> None:
-        process = self._supervisor.start_command(*args)
-        errors = process.communicate(timeout=TIMEOUT_S)[1]
-        assert process.returncode == 0, errors
+        error = self._host.run_command(*args)
+        assert not error, error
 
-    def _is_healthy(self) -> bool:
-        nodes = control.request_report(self._directory.control_socket).nodes
-        is_in_sync = all(each.in_sync_set for each in self._topology.cluster_map.shards)
-        return is_in_sync and not describe_unhealthy(nodes, lambda node: node.name)
+    def _wait_until_healthy(self) -> None:
+        wait_for_health(partial(self._host.health_problems, replicas=1), WAIT_TIMEOUT_S, AssertionError)
 
     def _write(self, writes: ExpiringWrites, stop: threading.Event) -> None:
         while not stop.wait(BATCH_PAUSE_S):

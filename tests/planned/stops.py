@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from planned.trial import Node, Trial
 
-from pycluster.supervisor.processes.process import wait_for_exit
+from pycluster.chaos.signals import stop_processes
 
 EXIT_TIMEOUT_S = 60
 
@@ -26,8 +26,7 @@ def stop_supervisor(signal_number: signal.Signals) -> Callable[[Trial], None]:
     def step(trial: Trial) -> None:
         supervisor = trial.cli.supervisor
         with trial.writer.paused():
-            supervisor.send_signal(signal_number)
-            assert wait_for_exit([supervisor], timeout_ms=1_000 * EXIT_TIMEOUT_S) == [], (
+            assert stop_processes(supervisor, signum=signal_number, timeout_ms=1_000 * EXIT_TIMEOUT_S), (
                 f"the supervisor is still running after {signal_number.name}"
             )
             if not trial.plan.survives_shutdown:
@@ -41,10 +40,7 @@ def terminate_all(trial: Trial) -> None:
     """Send SIGTERM to all processes at once, as a system shutdown does."""
     directory = trial.cli.directory
     with trial.writer.paused():
-        processes = trial.processes()
-        for process in processes:
-            process.send_signal(signal.SIGTERM)
-        assert wait_for_exit(processes, timeout_ms=1_000 * EXIT_TIMEOUT_S) == [], (
+        assert stop_processes(*trial.processes(), signum=signal.SIGTERM, timeout_ms=1_000 * EXIT_TIMEOUT_S), (
             f"processes of {directory.path} are still running after SIGTERM"
         )
         if not trial.plan.survives_shutdown:

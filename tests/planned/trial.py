@@ -2,7 +2,6 @@
 
 import itertools
 import signal
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -19,11 +18,12 @@ from support.command_line import CommandLine
 from support.privileges import can_simulate_reboots
 
 from pycluster.chaos.boot import boot, record_holder
+from pycluster.chaos.disks import mounted_tmpfs
+from pycluster.chaos.signals import stop_processes
 from pycluster.chaos.workload import client_factory
 from pycluster.cluster.slots import key_slot
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
-from pycluster.supervisor.processes.process import wait_for_exit
 
 TIMEOUT_S = 60
 SPARE_PORTS = 6
@@ -53,19 +53,6 @@ class Node:
     def is_serving_primary(self) -> bool:
         """Whether the node is a primary that serves slots or a plain port."""
         return self.role == "primary" and bool(self.slots or self.plain_port)
-
-
-@contextmanager
-def small_disk(mount_point: Path) -> Iterator[None]:
-    """Mount a small tmpfs for the cluster. Requires root."""
-    mount_point.mkdir()
-    subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(mount_point)], check=True
-    )
-    try:
-        yield
-    finally:
-        subprocess.run(["umount", "--lazy", str(mount_point)], check=True)
 
 
 class NoSuchNodeError(Exception):
@@ -104,7 +91,7 @@ class Trial:
             shape += ["--plain-port", str(self.plain_port)]
         with ExitStack() as stack:
             if any(event.state == "full" for event in self.plan.events):
-                stack.enter_context(small_disk(self.cli.path))
+                stack.enter_context(mounted_tmpfs(self.cli.path, DISK_BYTES))
             stack.enter_context(self._current_boot)
             stack.callback(self.kill_all)
             self.cli.succeed("up", "--detach", *shape, *NODE_TIMEOUT, *SETTINGS[self.plan.settings])
@@ -198,10 +185,7 @@ class Trial:
 
     def kill_all(self) -> None:
         """Kill the supervisor, the bus and all nodes."""
-        processes = self.processes()
-        for process in processes:
-            process.send_signal(signal.SIGKILL)
-        assert wait_for_exit(processes, timeout_ms=1_000 * TIMEOUT_S) == []
+        assert stop_processes(*self.processes(), timeout_ms=1_000 * TIMEOUT_S)
 
     # Node selection.
 

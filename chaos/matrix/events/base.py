@@ -25,7 +25,7 @@ class Stage:
 
     def run(self, *args: str) -> None:
         """Run a pycluster command on the first host. Raises `NotCarriedOutError` if it fails."""
-        if error := self.deployment.run_command(*args):
+        if error := self.deployment.first_host.run_command(*args):
             raise NotCarriedOutError(error)
 
     def flush(self, port: Port) -> None:

@@ -113,7 +113,7 @@ def _fill_ports(stage: Stage, lower_limit: Callable[[ExitStack], None]) -> None:
         wait_for_health(deployment.health_problems, RECOVERY_TIMEOUT_S, ViolationError)
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         for args in (("backup", f"{folder}/backup"), ("restart", "proxy")):
-            if error := deployment.run_command(*args):
+            if error := deployment.first_host.run_command(*args):
                 raise ViolationError(f"while the ports are full, {error}")
         _require_service(early, crowd)
 

@@ -1,10 +1,10 @@
 """Stops of a container whose PID 1 is the supervisor."""
 
 from pycluster.chaos.container import PROCESS_INTERVAL_S, STOP_TIMEOUT_S, Container
+from pycluster.chaos.local_host import START_TIMEOUT_S
 from pycluster.chaos.matrix.deployments import ComposeService
 from pycluster.chaos.matrix.events.base import Stage
 from pycluster.chaos.matrix.invariants import ViolationError
-from pycluster.chaos.supervisors import START_TIMEOUT_S
 from pycluster.runtime.polling import poll
 
 EARLY_STOP_CPU_S = 0.15

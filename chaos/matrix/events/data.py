@@ -38,7 +38,7 @@ def backup_and_restore(stage: Stage, *, source: Port | None) -> None:
     shared = stage.deployment.directories[0].path.parent
     with tempfile.TemporaryDirectory(dir=shared) as folder, stage.load.paused():
         backup = str(Path(folder) / "backup")
-        if error := stage.deployment.run_command("backup", backup, *origin):
+        if error := stage.deployment.first_host.run_command("backup", backup, *origin):
             if source in _MAY_REFUSE_BACKUP:
                 return
             raise NotCarriedOutError(error)

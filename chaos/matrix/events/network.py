@@ -4,7 +4,6 @@ import time
 from contextlib import ExitStack, closing
 
 from pycluster.chaos.boot_faults import missing_address
-from pycluster.chaos.faults import paused
 from pycluster.chaos.hosts import BUS_PORT, BootFault, HostCluster
 from pycluster.chaos.matrix.deployments import MultiHost
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
@@ -13,6 +12,7 @@ from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.ports import KEYSPACES
 from pycluster.chaos.namespaces import run_ip_commands
 from pycluster.chaos.scenarios import keys_in_slot_ranges
+from pycluster.chaos.signals import paused
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.opening import open_cluster
@@ -76,7 +76,7 @@ def reboot_with_late_interface(stage: Stage) -> None:
 def crash_host(stage: Stage) -> None:
     """Kill all processes of the host that runs the primaries, and start it again."""
     host_cluster(stage).hosts[0].kill()
-    stage.deployment.start_supervisor()
+    stage.deployment.first_host.start()
 
 
 def lose_writes(stage: Stage) -> None:
@@ -89,7 +89,7 @@ def lose_writes(stage: Stage) -> None:
     for _ in poll(FAILOVER_TIMEOUT_S / 6):
         if first not in cluster.primary_hosts():
             break
-    stage.deployment.start_supervisor()
+    stage.deployment.first_host.start()
 
 
 def lag_then_crash(stage: Stage, *, kinds: tuple[str, ...]) -> None:

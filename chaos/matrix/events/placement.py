@@ -77,7 +77,7 @@ def _wait_for_failover(deployment: PlacedHosts, failed: list[Host]) -> None:
 
 def _join_spare_host(deployment: PlacedHosts) -> None:
     host = deployment.cluster.spare_hosts.pop()
-    host.join(deployment.first_host, "--zone", "a")
+    host.join(deployment.cluster.hosts[0], "--zone", "a")
     deployment.cluster.hosts.append(host)
 
 

@@ -4,19 +4,17 @@ import signal
 from collections.abc import Callable, Sequence
 
 from pycluster.chaos import planned_steps
-from pycluster.chaos.faults import paused
 from pycluster.chaos.matrix.deployments import Deployment
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.processes import PROCESSES
+from pycluster.chaos.signals import EXIT_TIMEOUT_MS, paused, stop_processes
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.opening import open_cluster
-from pycluster.supervisor.processes.process import wait_for_exit
 
 SUSPENSION_S = 3.0
 """Longer than the node timeout."""
-EXIT_TIMEOUT_MS = 30_000
 PROXY_RESTARTS = 3
 
 
@@ -24,7 +22,7 @@ def crash(stage: Stage, *, kinds: Sequence[str]) -> None:
     """Kill processes at once. If one is the supervisor, run ``up`` as a service manager would."""
     _stop(stage, kinds, signal.SIGKILL)
     if "supervisor" in kinds:
-        stage.deployment.start_supervisor()
+        stage.deployment.first_host.start()
 
 
 def terminate(stage: Stage, *, kinds: Sequence[str]) -> None:
@@ -67,7 +65,7 @@ def rolling_restart(stage: Stage) -> None:
 
 def try_rolling_restart(stage: Stage) -> None:
     """Start a rolling restart that may fail with an error, as long as the host recovers."""
-    stage.deployment.run_command("restart", "--rolling")
+    stage.deployment.first_host.run_command("restart", "--rolling")
 
 
 def change_ports(stage: Stage) -> None:
@@ -90,15 +88,11 @@ def change_ports(stage: Stage) -> None:
 def restart_host(stage: Stage) -> None:
     """Stop the first host gracefully, and start it again."""
     stage.run("down")
-    stage.deployment.start_supervisor()
+    stage.deployment.first_host.start()
 
 
 def _stop(stage: Stage, kinds: Sequence[str], signum: signal.Signals) -> None:
-    processes = _find(stage, kinds)
-    for process in processes:
-        process.send_signal(signum)
-    wait_for_exit(processes, timeout_ms=EXIT_TIMEOUT_MS)
-    if any(each.is_alive() for each in processes):
+    if not stop_processes(*_find(stage, kinds), signum=signum):
         raise NotCarriedOutError(f"a process is still running {EXIT_TIMEOUT_MS} ms after {signum.name}")
 
 

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 
 from pycluster.chaos.disks import fill_disk
-from pycluster.chaos.faults import paused
 from pycluster.chaos.matrix.deployments import FULL_BACKLOG_BYTES
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.ports import KEYSPACES, Port
 from pycluster.chaos.matrix.processes import primary_ids, replica_ids
 from pycluster.chaos.planned_steps import send
 from pycluster.chaos.scenarios import keys_in_slot_ranges
+from pycluster.chaos.signals import paused
 from pycluster.chaos.topology import Topology
 from pycluster.client import Cluster, ClusterError
 from pycluster.client.errors import OutOfMemoryError

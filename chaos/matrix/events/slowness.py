@@ -9,13 +9,13 @@ from functools import partial
 from itertools import pairwise
 
 from pycluster.chaos.disks import DiskImage
-from pycluster.chaos.faults import paused
 from pycluster.chaos.matrix.deployments import PROTECTED_PREFIX, SLOW_NODE_TIMEOUT_S, Deployment
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.invariants import ViolationError
 from pycluster.chaos.matrix.ports import CLUSTER_PORTS, KEYSPACES, Port
 from pycluster.chaos.matrix.processes import PROCESSES
 from pycluster.chaos.scenarios import keys_in_slot_ranges
+from pycluster.chaos.signals import paused
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
