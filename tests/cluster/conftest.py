@@ -29,10 +29,8 @@ def forked_supervisors() -> Iterator[None]:
 @pytest.fixture
 def command_line(tmp_path: Path) -> Iterator[CommandLine]:
     """A CLI runner for a cluster directory that does not exist yet. Stops the cluster on teardown."""
-    cli = CommandLine(tmp_path / "data")
-    yield cli
-    if cli.directory.config_file.exists():
-        cli.run("down")
+    with CommandLine(tmp_path / "data") as cli:
+        yield cli
 
 
 @pytest.fixture

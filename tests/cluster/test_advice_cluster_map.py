@@ -5,17 +5,16 @@ from collections.abc import Callable, Iterator
 import attrs
 import pytest
 import redis
-from support.advice import advised_commands, follow_advice, wait_for_report
+from support.advice import advised_commands, follow_advice, wait_for_clean_report, wait_for_report
 from support.command_line import CommandLine
+from support.processes import kill_process
 from support.waiting import wait_until
 
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.state_file import load
 from pycluster.shared_state.view_file import load_view, save_view, saved_map_version
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
-from pycluster.supervisor.processes.process import kill_all
 
 pytestmark = pytest.mark.extended("the unit tests check which remedy each fault gets")
 
@@ -36,15 +35,8 @@ def port(up: Callable[..., int]) -> int:
 @pytest.fixture
 def moved(command_line: CommandLine) -> Iterator[CommandLine]:
     """A second path for the cluster directory."""
-    cli = CommandLine(command_line.path.with_name("moved"))
-    yield cli
-    cli.run("down")
-
-
-def _kill_bus(cli: CommandLine) -> None:
-    bus = adoption.running_bus(cli.directory)
-    assert bus is not None
-    kill_all([bus])
+    with CommandLine(command_line.path.with_name("moved")) as cli:
+        yield cli
 
 
 def _start_unreachable_bus(cli: CommandLine, moved: CommandLine) -> None:
@@ -56,7 +48,7 @@ def _start_unreachable_bus(cli: CommandLine, moved: CommandLine) -> None:
 
 
 def _check(cli: CommandLine) -> None:
-    wait_for_report(cli, "doctor", lambda output: output.startswith("no problems found"))
+    wait_for_clean_report(cli)
     assert "value" in cli.succeed("cli", "GET", KEY)
 
 
@@ -65,7 +57,7 @@ def test_outdated_node_with_keys_of_another_shard_is_restarted(
 ) -> None:
     command_line.succeed("cli", "--port", str(port), "CLUSTER", "DELSLOTS", "0")
     command_line.kill_supervisor()
-    _kill_bus(command_line)
+    kill_process(command_line.bus)
     _start_unreachable_bus(command_line, moved)
     moved.succeed("restart", str(port + 1))
     moved.succeed("cli", "--port", str(port + 1), "CLUSTER", "ADDSLOTS", "0")
@@ -81,7 +73,7 @@ def test_nodes_with_other_slots_in_the_same_version_are_restarted(
     command_line.succeed("cli", "--port", str(port), "CLUSTER", "DELSLOTS", "1")
     wait_for_report(command_line, "doctor", lambda output: "slot 1: not assigned" in output)
     command_line.kill_supervisor()
-    _kill_bus(command_line)
+    kill_process(command_line.bus)
     state = load_persistent_state(command_line.directory)
     diverged = attrs.evolve(before, version=state.committed_map.version)
     file, _state = load(command_line.path / STATE_FILE_NAME)
@@ -111,7 +103,7 @@ def test_outdated_bus_gets_the_cluster_map_of_the_nodes(command_line: CommandLin
 @pytest.mark.usefixtures("port")
 def test_advised_log_shows_why_the_bus_cannot_start(command_line: CommandLine, moved: CommandLine) -> None:
     command_line.path.rename(moved.path)
-    _kill_bus(moved)
+    kill_process(moved.bus)
     logs = advised_commands(moved, "keeps restarting bus")
     assert any(f"cannot start bus: {command_line.path}" in moved.shell(each) for each in logs)
     moved.path.rename(command_line.path)

@@ -21,11 +21,9 @@ KEYS_COUNT = 200
 def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     cli, port = CommandLine(tmp_path_factory.mktemp("consumers") / "data"), find_free_port_range(4)
     layout = f"--nodes 1 --replicas 0 --port {port} --redis-port {port + 3},maxmemory-policy=allkeys-lru"
-    try:
+    with cli:
         cli.succeed("up", "--detach", *layout.split(), "--maxmemory", "8mb", "--requirepass", PASSWORD)
         yield cli
-    finally:
-        cli.run("down")
 
 
 @pytest.fixture

@@ -36,12 +36,10 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     cli, port = CommandLine(tmp_path_factory.mktemp("replicas") / "data"), find_free_port_range(10)
     layout = f"--nodes 4 --replicas 1 --port {port} --plain-port {port + 9}"
     settings = f"--requirepass {PASSWORD} --value-compression yes --maxmemory-policy allkeys-lru"
-    try:
+    with cli:
         cli.succeed("up", "--detach", *layout.split(), *settings.split(), "--replica-read-only", "no")
         wait_in_sync(cli.path)
         yield cli
-    finally:
-        cli.run("down")
 
 
 @pytest.fixture

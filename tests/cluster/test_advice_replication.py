@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 import redis
-from support.advice import advised_commands, follow_advice, wait_for_report
+from support.advice import advised_commands, follow_advice, wait_for_clean_report
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.slot_transfers import SlotTransfer, transfer_between
@@ -29,10 +29,6 @@ def _start(cli: CommandLine, options: str) -> int:
     cli.succeed(*f"up --detach --nodes 2 --port {port} {options}".split())
     wait_in_sync(cli.path)
     return port
-
-
-def _wait_for_clean_report(cli: CommandLine) -> None:
-    wait_for_report(cli, "doctor", lambda output: output.startswith("no problems found"))
 
 
 def _fail_replicated_command(port: int, number: int) -> None:
@@ -63,7 +59,7 @@ def test_replica_that_failed_to_apply_commands_gets_all_data(
         _fail_replicated_command(port, number)
     assert "LPUSH" in command_line.shell(advised_commands(command_line, FAILED_COMMANDS)[0])
     assert command in follow_advice(command_line, problem)
-    _wait_for_clean_report(command_line)
+    wait_for_clean_report(command_line)
     wait_in_sync(command_line.path)
     for each in (port, port + 1):
         with redis.Redis(port=each, single_connection_client=True) as node:
@@ -95,6 +91,6 @@ def test_stalled_migration_completes(command_line: CommandLine, index: int) -> N
     with SlotTransfer(command_line.path, (planned,)) as transfer:
         assert follow_advice(command_line, "is stalled") == f"kill -CONT {pid}"
         transfer.wait()
-    _wait_for_clean_report(command_line)
+    wait_for_clean_report(command_line)
     with redis.Redis(port=port + 1) as target:
         assert target.get("{3560}") == b"in slot 0"

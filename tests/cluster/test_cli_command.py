@@ -60,14 +60,12 @@ def assert_fails(done: subprocess.CompletedProcess[bytes], status: int, message:
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory) -> Iterator[Shell]:
     cli, port = CommandLine(tmp_path_factory.mktemp("cli") / "data"), find_free_port_range(6)
-    try:
+    with cli:
         cli.succeed(
             *("up", "--detach", "--nodes", "3", "--replicas", "0", "--port", str(port)),
             *("--plain-port", str(port + 5), "--requirepass", PASSWORD),
         )
         yield Shell(cli, port)
-    finally:
-        cli.run("down")
 
 
 def test_arguments_that_start_with_a_dash_belong_to_the_command(shell):

@@ -11,9 +11,9 @@ import pytest
 import redis
 from support.cluster_state import complete_report, wait_in_sync
 from support.command_line import CommandLine
+from support.processes import suspended
 from support.waiting import wait_until
 
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.testing.local_cluster import LocalCluster
@@ -129,16 +129,10 @@ def test_primary_restarted_with_stale_snapshot_recovers_data_from_its_replica(
 
 def test_suspended_replica_does_not_block_its_primary(replicated: LocalCluster) -> None:
     primary, replica = pairs(replicated)[0]
-    assert replica.pid is not None
-    process = ProcessIdentity.from_pid(replica.pid)
-    assert process is not None
-    assert process.send_signal(signal.SIGSTOP)
-    try:
+    # The replica is killed if the writes take longer than the node timeout.
+    with suspended(replica.pid):
         # After an earlier test's failover, the cluster's first node is the suspended replica.
         write(replicated, "while a replica slept", (primary.host, primary.port))
-    finally:
-        # The replica has been killed if the writes took longer than the node timeout.
-        process.send_signal(signal.SIGCONT)
     wait_converged(replicated)
 
 

@@ -14,6 +14,7 @@ import redis
 from support.advice import follow_advice
 from support.command_line import CommandLine
 from support.privileges import can_raise_hard_limits
+from support.processes import suspended
 from support.retries import NO_RETRY
 from support.waiting import wait_until
 
@@ -302,12 +303,9 @@ def test_setting_that_a_node_rejects_on_retry_is_reported(command_line: CommandL
     problem = f"{replica['name']} rejected the new value of maxclients"
 
     def raise_beyond_the_file_limit() -> None:
-        os.kill(replica["pid"], signal.SIGSTOP)
-        try:
+        with suspended(replica["pid"], must_survive=True):
             command_line.succeed("config", "set", "maxclients", "500")
             resource.prlimit(replica["pid"], resource.RLIMIT_NOFILE, (200, 200))
-        finally:
-            os.kill(replica["pid"], signal.SIGCONT)
 
     def is_reported() -> bool:
         done = command_line.run("status")
@@ -344,8 +342,7 @@ def test_suspended_node_catches_up_under_the_next_supervisor(command_line: Comma
     _node(port).config_set("slowlog-max-len", 7)
     _node(port).config_set("hz", 30)
     pid = command_line.pids()[str(port)]
-    os.kill(pid, signal.SIGSTOP)
-    try:
+    with suspended(pid, must_survive=True):
         command_line.succeed("config", "unset", "timeout")
         assert "once it responds" in command_line.run("up", "--maxmemory", "90mb").stderr
         status = command_line.status()
@@ -353,8 +350,6 @@ def test_suspended_node_catches_up_under_the_next_supervisor(command_line: Comma
         assert node["settings_version"] < host["version"] == status["settings_version"]
         assert node["settings_problem"].startswith("has not applied timeout, maxmemory: not responding")
         command_line.kill_supervisor()
-    finally:
-        os.kill(pid, signal.SIGCONT)
     command_line.succeed("up", "--detach")
 
     def has_caught_up() -> bool:

@@ -93,25 +93,20 @@ def full(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         *("--maxmemory", LIMIT, "--redis-port", str(redis_port), "--plain-port", str(plain_port)),
         *("--cache-port", str(cache_port), "--metrics-port", str(metrics_port)),
     )
-    try:
+    with cli:
         cli.succeed("config", "set", SETTING, "yes")
         for each in (port, redis_port, plain_port):
             fill(each)
         yield Running(cli, port, redis_port, plain_port, cache_port, metrics_port)
-    finally:
-        cli.run("down")
 
 
 @pytest.fixture(scope="module")
 def backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A backup of a cluster that fits only when compressed."""
     folder = tmp_path_factory.mktemp("backup")
-    cli = CommandLine(folder / "data")
-    try:
+    with CommandLine(folder / "data") as cli:
         fill(start(cli, "--maxmemory", LIMIT, f"--{SETTING}", "yes"))
         cli.succeed("backup", str(folder / "full"))
-    finally:
-        cli.run("down")
     return folder / "full"
 
 

@@ -29,14 +29,13 @@ HTML_KEY = "<img src=x onerror=alert(1)>"
 @pytest.fixture(scope="module")
 def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the console on the next port."""
-    cli = CommandLine(tmp_path_factory.mktemp("console") / "data")
-    port = find_free_port_range(3)
-    args = ("--port", str(port), "--console-port", str(port + 2))
-    output = cli.succeed("up", "--detach", "--nodes", "2", *args)
-    assert f"http://127.0.0.1:{port + 2}/\n" in output
-    wait_until(lambda: get(cli).status == 200, "the console startup")
-    yield cli
-    cli.run("down")
+    with CommandLine(tmp_path_factory.mktemp("console") / "data") as cli:
+        port = find_free_port_range(3)
+        args = ("--port", str(port), "--console-port", str(port + 2))
+        output = cli.succeed("up", "--detach", "--nodes", "2", *args)
+        assert f"http://127.0.0.1:{port + 2}/\n" in output
+        wait_until(lambda: get(cli).status == 200, "the console startup")
+        yield cli
 
 
 def get(cli: CommandLine, path: str = "/data", **headers: str) -> http.client.HTTPResponse:

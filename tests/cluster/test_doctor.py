@@ -13,13 +13,13 @@ import pytest
 import redis
 from support.advice import follow_advice
 from support.command_line import CommandLine
+from support.processes import kill_process
 from support.waiting import wait_until
 
 from pycluster.cluster.messages.findings import Finding
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.doctor import run_checks
-from pycluster.supervisor.directory import adoption
 
 
 @pytest.mark.extended
@@ -109,10 +109,7 @@ def wait_healthy(cli: CommandLine) -> None:
 def test_doctor_remedies_work_without_a_supervisor(up: Callable[..., int], command_line: CommandLine) -> None:
     port = up(nodes=2, replicas=1)
     command_line.kill_supervisor()
-    replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
-    assert replica is not None
-    replica.identity.send_signal(signal.SIGKILL)
-    wait_until(lambda: not replica.identity.is_alive(), "the replica's exit")
+    kill_process(command_line.node_process(1))
     assert "restart" not in apply_remedy(command_line, f"{port + 1}: not responding")
     wait_healthy(command_line)
 

@@ -1,7 +1,6 @@
 """Turning persistence on, which writes all data before `up` returns, and turning it off."""
 
 import shutil
-import signal
 from collections.abc import Callable
 from typing import Any
 
@@ -10,8 +9,8 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
+from pycluster.chaos.signals import stop_processes
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.processes.process import wait_for_exit
 
 KEYS = 300
 # Makes a save take more than a second, which is longer than any command needs to exit.
@@ -38,9 +37,7 @@ def _kill_all_processes(command_line: CommandLine) -> None:
     running = adoption.running_nodes(command_line.directory, command_line.config)
     nodes = [node.identity for node in running.values()]
     command_line.kill_supervisor()
-    for node in nodes:
-        node.send_signal(signal.SIGKILL)
-    assert wait_for_exit(nodes, timeout_ms=60_000) == []
+    assert stop_processes(*nodes, timeout_ms=60_000)
 
 
 def test_aof_is_complete_when_up_returns(full_port: int, command_line: CommandLine) -> None:

@@ -123,8 +123,7 @@ def test_failover_record_survives_a_crash_of_the_bus(
     port: int, client: Cluster[str], command_line: CommandLine
 ) -> None:
     key, victim = keys_of(port, client)[0], command_line.pids()[str(port)]
-    bus = adoption.running_bus(command_line.directory)
-    assert bus is not None
+    bus = command_line.bus
     command_line.kill_supervisor()
     os.kill(victim, signal.SIGKILL)
     # Only read, so that the bus is still waiting for the first write.
@@ -172,8 +171,7 @@ def test_status_reports_an_unknown_loss_after_a_crash_but_not_after_down(
     assert "started, 0 B lost" in command_line.succeed("history")
     assert "missing" not in command_line.run("status").stdout
     assert report(command_line).state == "ok"
-    bus = adoption.running_bus(command_line.directory)
-    assert bus is not None
+    bus = command_line.bus
     nodes = adoption.running_nodes(command_line.directory, command_line.config)
     command_line.kill_supervisor()
     kill_all([bus])
@@ -257,16 +255,15 @@ def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     link_id = force_reconnect(primary, disconnected)
     wait_until(lambda: is_healthy(command_line), "the resync on the new link")
     primary.config_set("repl-diskless-sync-delay", 3_600)
-    replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
-    assert replica is not None
+    replica = command_line.node_process(1)
     # Overrun the backlog before the replica can reconnect, so that it must wait for a full resync.
-    assert replica.identity.send_signal(signal.SIGSTOP)
+    assert replica.send_signal(signal.SIGSTOP)
     with primary.pipeline(transaction=False) as commands:
         commands.execute_command("CLIENT", "KILL", "ID", link_id)
         for _ in range(20):
             commands.set("large", bytes(100_000))
         commands.execute()
-    replica.identity.send_signal(signal.SIGCONT)
+    replica.send_signal(signal.SIGCONT)
     wait_until(lambda: "wait_bgsave" in str(primary.info("replication")), "the replica's full resync request")
     with ThreadPoolExecutor() as threads:
         failover = threads.submit(disconnected.execute_command, "CLUSTER", "FAILOVER")

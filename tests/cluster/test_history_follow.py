@@ -12,8 +12,6 @@ import redis
 from support.command_line import CommandLine
 from support.waiting import wait_until
 
-from pycluster.supervisor.directory import adoption
-
 pytestmark = pytest.mark.extended
 
 
@@ -69,9 +67,8 @@ def test_history_follow_reports_each_event_with_its_reason(
 
         assert next_event("passage")["reason"] == "started"
 
-        replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
-        assert replica is not None
-        replica.identity.send_signal(signal.SIGKILL)
+        replica = command_line.node_process(1)
+        replica.send_signal(signal.SIGKILL)
         event = next_event("restart")
         assert (event["text"], event["reason"]) == (f"{port + 1} exited and is restarting", "SIGKILL")
 

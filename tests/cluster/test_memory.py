@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import redis
-from support.advice import follow_advice, wait_for_report
+from support.advice import follow_advice, wait_for_clean_report, wait_for_report
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.value_sizes import changing_size
@@ -107,6 +107,6 @@ def test_redis_port_is_reported_before_it_is_full_and_its_limit_is_never_lowered
 
         wait_for_report(command_line, "status", lambda output: "will refuse writes when it is full" in output)
         follow_advice(command_line, "will refuse writes when it is full")
-    wait_for_report(command_line, "doctor", lambda output: output.startswith("no problems found"))
+    wait_for_clean_report(command_line)
     capacities = json.loads(command_line.succeed("status", "--json"))["capacities"]
     assert [each["capacity_bytes"] // MIB for each in capacities] == [60, 75]

@@ -40,14 +40,13 @@ VALKEY_ONLY_LABELS = {"valkey_release_stage"}
 @pytest.fixture(scope="module")
 def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
     """A primary and its replica, with the metrics endpoint on the next port."""
-    cli = CommandLine(tmp_path_factory.mktemp("metrics") / "data")
-    port = find_free_port_range(3)
-    args = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
-    cli.succeed("up", "--detach", "--nodes", "2", *args)
-    wait_until(lambda: is_served(port + 2), "the metrics server's startup")
-    wait_in_sync(cli.path)
-    yield cli
-    cli.run("down")
+    with CommandLine(tmp_path_factory.mktemp("metrics") / "data") as cli:
+        port = find_free_port_range(3)
+        args = ("--port", str(port), "--metrics-port", str(port + 2), "--appendonly", "yes")
+        cli.succeed("up", "--detach", "--nodes", "2", *args)
+        wait_until(lambda: is_served(port + 2), "the metrics server's startup")
+        wait_in_sync(cli.path)
+        yield cli
 
 
 def get(cli: CommandLine, path: str = "/metrics", login: str = "") -> tuple[int, str]:

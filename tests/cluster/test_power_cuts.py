@@ -36,9 +36,8 @@ def copy(source: Path, target: Path) -> None:
 @pytest.fixture
 def recovered(tmp_path: Path) -> Iterator[CommandLine]:
     """The cluster that starts from the copy."""
-    command_line = CommandLine(tmp_path / "after")
-    yield command_line
-    command_line.run("down")
+    with CommandLine(tmp_path / "after") as command_line:
+        yield command_line
 
 
 def test_deleted_keys_are_not_resurrected_by_a_replica_that_was_offline(

@@ -10,6 +10,7 @@ import pytest
 import redis
 from support.cluster_state import complete_report
 from support.command_line import COMMAND_TIMEOUT_S, CommandLine
+from support.processes import kill_process, live_process, suspended
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -21,18 +22,11 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 Up = Callable[..., int]
 
 
-def _kill(identity: ProcessIdentity) -> None:
-    assert identity.send_signal(signal.SIGKILL)
-    assert wait_for_exit([identity], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
-
-
 def _fork_server_of(supervisor: ProcessIdentity) -> ProcessIdentity:
     """Return the fork server, which is the supervisor's only child."""
     children = Path(f"/proc/{supervisor.pid}/task/{supervisor.pid}/children").read_text()
     (pid,) = map(int, children.split())
-    fork_server = ProcessIdentity.from_pid(pid)
-    assert fork_server is not None
-    return fork_server
+    return live_process(pid)
 
 
 def _wait_serving(command_line: CommandLine, *killed_pids: int) -> None:
@@ -74,7 +68,7 @@ def test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted(
     bus = adoption.running_bus(command_line.directory)
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
         client.set("key", "value")
-        _kill(command_line.supervisor)
+        command_line.kill_supervisor()
         assert client.get("key") == b"value"
         assert client.set("key", "other")
         command_line.succeed("up", "--detach")
@@ -89,23 +83,16 @@ def test_primary_that_shuts_down_without_a_bus_is_preferred_to_a_lagging_replica
     up: Up, command_line: CommandLine
 ) -> None:
     port = up(nodes=2, replicas=1)
-    pids, bus = command_line.pids(), adoption.running_bus(command_line.directory)
-    primary, replica = (ProcessIdentity.from_pid(pids[str(each)]) for each in (port, port + 1))
-    assert bus is not None
-    assert primary is not None
-    assert replica is not None
-    _kill(command_line.supervisor)
-    _kill(bus)
-    replica.send_signal(signal.SIGSTOP)
-    try:
+    bus, primary, replica = command_line.bus, command_line.node_process(0), command_line.node_process(1)
+    command_line.kill_supervisor()
+    kill_process(bus)
+    with suspended(replica):
         with redis.Redis(port=port) as client:
             # More than the socket buffers between the two nodes can hold.
             for number in range(30):
                 client.set(f"key:{number}", bytes(1_000_000))
             client.shutdown(now=True)
         assert wait_for_exit([primary], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
-    finally:
-        replica.send_signal(signal.SIGCONT)
     command_line.succeed("up", "--detach")
     with redis.RedisCluster(host="127.0.0.1", port=port) as cluster:
         assert cluster.dbsize(target_nodes=cluster.PRIMARIES) == 30
@@ -117,7 +104,7 @@ def test_primary_that_shuts_down_without_a_bus_is_preferred_to_a_lagging_replica
 )
 def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: CommandLine) -> None:
     port = up()
-    _kill(command_line.supervisor)
+    command_line.kill_supervisor()
     command_line.succeed("up", "--detach")
     victim = command_line.pids()[str(port)]
     os.kill(victim, signal.SIGKILL)
@@ -133,10 +120,8 @@ def test_an_adopted_node_is_restarted_when_it_dies(up: Up, command_line: Command
 def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
-    _kill(command_line.supervisor)
-    identity = ProcessIdentity.from_pid(before[str(port)])
-    assert identity is not None
-    _kill(identity)
+    command_line.kill_supervisor()
+    kill_process(before[str(port)])
     command_line.succeed("up", "--detach")
     after = command_line.pids()
     assert after[str(port)] != before[str(port)]
@@ -147,7 +132,7 @@ def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandL
 def test_status_and_down_work_without_a_supervisor(up: Up, command_line: CommandLine) -> None:
     up()
     before = command_line.pids()
-    _kill(command_line.supervisor)
+    command_line.kill_supervisor()
     assert command_line.pids() == before
     # All nodes are serving, but nothing would restart one after a crash.
     status, doctor = command_line.run("status"), command_line.run("doctor")
@@ -162,16 +147,14 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
 def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
-    bus = adoption.running_bus(command_line.directory)
-    assert bus is not None
+    bus = command_line.bus
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
-        _kill(bus)
+        kill_process(bus)
         assert client.set("key", "value")
         wait_until(lambda: adoption.running_bus(command_line.directory) is not None, "the bus's restart")
         _wait_serving(command_line, bus.pid)
     assert command_line.pids() == before
-    new_bus = adoption.running_bus(command_line.directory)
-    assert new_bus is not None
+    new_bus = command_line.bus
     assert new_bus != bus
     assert new_bus.send_signal(signal.SIGSTOP)
     assert wait_for_exit([new_bus], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
@@ -181,7 +164,7 @@ def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: 
 def test_killed_fork_server_is_replaced_without_affecting_nodes(up: Up, command_line: CommandLine) -> None:
     port = up()
     before = command_line.pids()
-    _kill(_fork_server_of(command_line.supervisor))
+    kill_process(_fork_server_of(command_line.supervisor))
     assert command_line.pids() == before
     os.kill(before[str(port)], signal.SIGKILL)
     _wait_serving(command_line, before[str(port)])

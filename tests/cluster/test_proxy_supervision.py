@@ -71,12 +71,6 @@ def start(command_line: CommandLine, *args: str, replicas: int = 0) -> int:
     return port
 
 
-def proxy_of(command_line: CommandLine) -> ProcessIdentity:
-    identity = adoption.lock_holder(command_line.directory.proxy_pid_file)
-    assert identity is not None
-    return identity
-
-
 @contextmanager
 def counting(port: int) -> Iterator[list[int]]:
     """Increment a counter on one connection during the block. Yield the list of replies."""
@@ -106,7 +100,7 @@ def counting(port: int) -> Iterator[list[int]]:
 def test_ports_change_without_disconnecting_other_clients(command_line: CommandLine) -> None:
     port = start(command_line)
     plain, fronted, memcached = (find_free_port_range(1) for _ in range(3))
-    pids, proxy = command_line.pids(), proxy_of(command_line)
+    pids, proxy = command_line.pids(), command_line.proxy
     with Connection(port) as client:
         assert client.request("SET key value") == "+OK"
         ports = ("--plain-port", str(plain), "--proxy-port", f"{fronted}={plain}")
@@ -123,7 +117,7 @@ def test_ports_change_without_disconnecting_other_clients(command_line: CommandL
             with pytest.raises(ConnectionRefusedError):
                 Connection(each)
         assert client.request("EXISTS key") == ":1"
-    assert proxy_of(command_line) == proxy
+    assert command_line.proxy == proxy
     assert pids.items() <= command_line.pids().items()
     command_line.succeed("up", "--proxy-port", "0")
     assert not proxy.is_alive()
@@ -145,8 +139,7 @@ def test_changed_settings_reach_the_proxy(command_line: CommandLine) -> None:
 
 def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line: CommandLine) -> None:
     port = start(command_line)
-    proxy, bus = proxy_of(command_line), adoption.running_bus(command_line.directory)
-    assert bus is not None
+    proxy, bus = command_line.proxy, command_line.bus
     with Connection(port) as client:
         assert client.request("INCR counter") == ":1"
         command_line.kill_supervisor()
@@ -154,11 +147,11 @@ def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line
         assert client.request("INCR counter") == ":2"
         command_line.succeed("up", "--detach")
         assert client.request("INCR counter") == ":3"
-    assert proxy_of(command_line) == proxy
+    assert command_line.proxy == proxy
     # The new supervisor has fetched the listening socket, so the connection waits for the next proxy.
     kill_all([proxy])
     assert request(port, "INCR counter") == ":4"
-    proxy = proxy_of(command_line)
+    proxy = command_line.proxy
     command_line.kill_supervisor()
     command_line.succeed("down")
     assert not proxy.is_alive()
@@ -169,19 +162,19 @@ def test_proxy_outlives_the_bus_and_the_supervisor_and_is_restarted(command_line
 @pytest.mark.extended
 def test_restarts_under_load_close_no_connection_and_lose_no_reply(command_line: CommandLine) -> None:
     port = start(command_line, replicas=1)
-    proxies = {proxy_of(command_line)}
+    proxies = {command_line.proxy}
     with counting(port) as replies:
         command_line.succeed("restart", "proxy")
-        proxies.add(proxy_of(command_line))
+        proxies.add(command_line.proxy)
         assert command_line.succeed("restart", "--rolling").splitlines()[-2] == "proxy restarted"
-        proxies.add(proxy_of(command_line))
+        proxies.add(command_line.proxy)
     assert len(proxies) == 3
     assert replies == list(range(1, len(replies) + 1))
 
 
 def test_suspended_helpers_are_resumed_and_keep_their_clients(command_line: CommandLine) -> None:
     port = start(command_line, "--metrics-port", str(find_free_port_range(1)))
-    proxy, metrics_file = proxy_of(command_line), command_line.directory.metrics_pid_file
+    proxy, metrics_file = command_line.proxy, command_line.directory.metrics_pid_file
     wait_until(lambda: adoption.lock_holder(metrics_file) is not None, "the metrics process")
     metrics = adoption.lock_holder(metrics_file)
     assert metrics is not None
@@ -222,13 +215,13 @@ def count_listeners(proxy: ProcessIdentity) -> int:
 @pytest.mark.extended
 def test_restart_replaces_a_proxy_with_a_hung_worker(command_line: CommandLine) -> None:
     port = start(command_line, "--proxy-workers", "1", *NO_WATCHDOG)
-    proxy = proxy_of(command_line)
+    proxy = command_line.proxy
     with Connection(port) as client, ThreadPoolExecutor(1) as pool:
         assert client.request("INCR counter") == ":1"
         listeners = count_listeners(proxy)
         with stopped_worker(proxy):
             restarting = pool.submit(command_line.succeed, "restart", "proxy")
-            wait_until(lambda: proxy_of(command_line) != proxy, "the takeover")
+            wait_until(lambda: command_line.proxy != proxy, "the takeover")
             # Both processes accept for a moment, and the hung worker would never serve its new client.
             wait_until(lambda: count_listeners(proxy) < listeners, "the old acceptor to close its listener")
             assert request(port, "INCR counter") == ":2"
@@ -242,7 +235,7 @@ def test_watchdog_probe_detects_a_hung_worker_thread(command_line: CommandLine) 
 
     with Connection(start(command_line, "--proxy-workers", "1", *NO_WATCHDOG)) as client:
         assert client.request("PING") == "+PONG"
-        with stopped_worker(proxy_of(command_line)):
+        with stopped_worker(command_line.proxy):
             wait_until(is_hung, "the probe to report the worker")
         wait_until(lambda: not is_hung(), "the probe to report the recovery")
 
@@ -254,7 +247,7 @@ def test_proxy_undoes_the_pin_of_its_crashed_predecessor(
     pid = command_line.status()["nodes"][0]["pid"]
     cores = os.sched_getaffinity(pid)
     os.sched_setaffinity(pid, {max(os.sched_getaffinity(0) - cores or cores)})
-    proxy = proxy_of(command_line)
+    proxy = command_line.proxy
     proxy.send_signal(signal.SIGKILL)
     wait_until(lambda: not proxy.is_alive(), "the proxy to exit")
     assert request(port, "PING") == "+PONG"
@@ -275,7 +268,7 @@ def test_zero_workers_restore_the_default(command_line: CommandLine) -> None:
 def test_monitoring_reports_the_proxy(command_line: CommandLine) -> None:
     metrics_port = find_free_port_range(1)
     port = start(command_line, "--metrics-port", str(metrics_port), "--proxy-workers", "2", *NO_WATCHDOG)
-    proxy = proxy_of(command_line)
+    proxy = command_line.proxy
 
     def has_metric(line: str) -> bool:
         with urllib.request.urlopen(f"http://127.0.0.1:{metrics_port}/metrics", timeout=TIMEOUT_S) as page:

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 import redis
-from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster
+from support.processes import kill_process, suspended
 from support.waiting import wait_until
 
 from pycluster.cli.shell.session import Session

@@ -1,6 +1,5 @@
 """Backup and import refuse a source that lags, has been replaced, or has unconfirmed writes."""
 
-import os
 import re
 import signal
 import subprocess
@@ -18,7 +17,7 @@ from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.forked_commands import run_command
 from support.ports import free_port
-from support.processes import running
+from support.processes import running, suspended
 from support.programs import require_program
 from support.real_server import server
 from support.shell_blocks import CHECKOUT
@@ -26,7 +25,6 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Address, AsyncCluster
 from pycluster.client.options import ClientOptions
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer import freshness, sentinels
 from pycluster.transfer.backup import snapshotter, sources
@@ -77,15 +75,6 @@ def no_retries() -> Iterator[None]:
         patch.setattr(freshness, "WAIT_TIMEOUT_MS", 0)
         patch.setattr(sources, "REPLICA_WAIT_MS", 0)
         yield
-
-
-@contextmanager
-def stopped(pid: int) -> Iterator[None]:
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(pid, signal.SIGCONT)
 
 
 @contextmanager
@@ -233,7 +222,11 @@ def test_backup_does_not_contain_an_unconfirmed_write(cluster: LocalCluster, tmp
     primary, replica = sorted(cluster.status().nodes, key=lambda node: node.role != "primary")
     source = Address("127.0.0.1", primary.port)
     assert replica.pid is not None
-    with redis.Redis(*source) as client, short_ack_timeout(primary.port), stopped(replica.pid):
+    with (
+        redis.Redis(*source) as client,
+        short_ack_timeout(primary.port),
+        suspended(replica.pid, must_survive=True),
+    ):
         with pytest.raises(redis.ResponseError, match="NOACK"):
             client.set("key", "unconfirmed")
         assert_refused(source, tmp_path / "unconfirmed", "confirmed by 0 of 1", timeout_s=STOPPED_TIMEOUT_S)
@@ -248,7 +241,7 @@ def test_confirmed_data_is_backed_up_while_the_replica_is_down(cluster: LocalClu
     assert replica.pid is not None
     with redis.Redis(*source) as client:
         client.set("key", "confirmed-earlier")
-        with stopped(replica.pid):
+        with suspended(replica.pid, must_survive=True):
             assert client.client_kill_filter(_type="replica") == 1
             assert b"confirmed-earlier" in back_up(source, tmp_path / "alone", timeout_s=STOPPED_TIMEOUT_S)
         wait_until(lambda: client.wait(1, 100) == 1, "the replica's reconnect")
@@ -263,7 +256,7 @@ def test_restore_reports_writes_that_were_not_confirmed(cluster: LocalCluster, t
         # This user cannot run the initial check for writes, so its restore fails only at the keys.
         client.execute_command("ACL SETUSER unchecked on >secret ~* &* +@all -del")
     back_up(Address("127.0.0.1", primary.port), tmp_path / "backup")
-    with short_ack_timeout(primary.port), stopped(replica.pid):
+    with short_ack_timeout(primary.port), suspended(replica.pid, must_survive=True):
         restore = ["restore", str(tmp_path / "backup"), "--replace", "--to"]
         refused = run_command([*restore, f"redis://127.0.0.1:{primary.port}"], timeout_s=60)
         done = run_command([*restore, f"redis://unchecked:secret@127.0.0.1:{primary.port}"], timeout_s=60)
@@ -325,8 +318,7 @@ async def test_cut_over_fails_if_the_source_has_been_demoted(start: Start, clust
 def test_single_host_backup_needs_no_supervisor_or_bus(command_line: CommandLine) -> None:
     ports = ("--port", str(free_port()), "--plain-port", str(free_port()))
     command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", *ports)
-    bus = adoption.running_bus(command_line.directory)
-    assert bus is not None
+    bus = command_line.bus
     command_line.kill_supervisor()
     assert bus.send_signal(signal.SIGKILL)
     command_line.succeed("backup", str(command_line.path.with_name("backup")))

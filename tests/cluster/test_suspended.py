@@ -1,7 +1,6 @@
 """No command waits forever for a process that is suspended (as by Ctrl-Z) or hung."""
 
 import contextlib
-import os
 import signal
 import subprocess
 import sys
@@ -9,9 +8,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from support.command_line import CommandLine
-from support.processes import running
+from support.processes import live_process, running
 from support.waiting import attempts_until_timeout
 
+from pycluster.chaos.signals import paused
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.report.report import SILENT
@@ -45,16 +45,8 @@ signal.pause()
 @pytest.fixture
 def suspend() -> Iterator[Callable[[int], None]]:
     """A function that suspends a process by pid until the end of the test."""
-    suspended: list[int] = []
-
-    def stop(pid: int) -> None:
-        os.kill(pid, signal.SIGSTOP)
-        suspended.append(pid)
-
-    yield stop
-    for pid in suspended:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGCONT)
+    with contextlib.ExitStack() as stack:
+        yield lambda pid: stack.enter_context(paused(live_process(pid)))
 
 
 def test_down_resumes_a_suspended_supervisor(

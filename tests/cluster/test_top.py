@@ -1,7 +1,6 @@
 """`top` with piped output, and while parts of the cluster are down."""
 
 import json
-import signal
 import subprocess
 import sys
 from collections.abc import Callable
@@ -10,9 +9,8 @@ from contextlib import ExitStack
 import pytest
 import redis
 from support.command_line import CommandLine
-from support.waiting import attempts_until_timeout, wait_until
-
-from pycluster.supervisor.directory import adoption
+from support.processes import kill_process
+from support.waiting import attempts_until_timeout
 
 
 @pytest.mark.extended
@@ -35,10 +33,7 @@ def test_top_shows_node_roles_and_cluster_state(up: Callable[..., int], command_
 
     # Without a supervisor, the killed replica is not restarted.
     command_line.kill_supervisor()
-    replica = adoption.running_node(command_line.directory, command_line.config.nodes[1])
-    assert replica is not None
-    replica.identity.send_signal(signal.SIGKILL)
-    wait_until(lambda: not replica.identity.is_alive(), "the replica's exit")
+    kill_process(command_line.node_process(1))
     for _ in attempts_until_timeout("a sample with the primary's reply"):
         lines = command_line.succeed("top", "--once").splitlines()
         if " is degraded " in lines[0]:

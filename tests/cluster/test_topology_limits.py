@@ -30,12 +30,9 @@ pytestmark = [pytest.mark.extended("each test starts its own cluster"), pytest.m
 
 @contextmanager
 def running(path: Path, port: int, *options: str) -> Iterator[CommandLine]:
-    command_line = CommandLine(path)
-    try:
+    with CommandLine(path) as command_line:
         command_line.succeed("up", "--detach", f"--port={port}", "--nodes=1", "--replicas=0", *options)
         yield command_line
-    finally:
-        command_line.run("down")
 
 
 def refusal(command_line: CommandLine, *args: str) -> str:

@@ -4,10 +4,8 @@ import base64
 import contextlib
 import http.client
 import json
-import os
 import random
 import shutil
-import signal
 import time
 import uuid
 from collections import Counter
@@ -20,6 +18,7 @@ import redis
 import trio
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
+from support.processes import suspended
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.bench.browser import launch_browser
@@ -70,12 +69,10 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
         *("up", "--detach", "--nodes", "4", "--replicas", "1", "--port", str(port)),
         *("--redis-port", str(port + 8), "--console-port", str(port + 9)),
     )
-    try:
+    with cli:
         wait_in_sync(cli.path)
         with Cluster("127.0.0.1", port) as cluster:
             yield Deployment(cli, cluster, port + 8)
-    finally:
-        cli.run("down")
 
 
 @pytest.fixture
@@ -368,11 +365,8 @@ def test_silent_shard_is_named_and_the_total_is_labelled_partial(command_line: C
         cluster.mset({f"item:{number}": "x" for number in range(100)})
     with redis.Redis(port=port) as first, redis.Redis(port=port + 1) as second:
         keys, pid = first.dbsize(), second.info("server")["process_id"]
-    os.kill(pid, signal.SIGSTOP)
-    try:
+    with suspended(pid, must_survive=True):
         text, as_json = command_line.run("usage"), command_line.run("usage", "--json")
-    finally:
-        os.kill(pid, signal.SIGCONT)
     assert (text.returncode, as_json.returncode) == (1, 1)
     assert f"incomplete: omits the shard of {port + 1}: " in text.stdout
     assert text.stdout.splitlines()[-1].startswith("partial total")

@@ -16,7 +16,6 @@ from support.waiting import POLL_INTERVAL_S_MAX, WAIT_TIMEOUT_S
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.supervisor.monitoring.host import HostState
 
 METRICS_PORT = 9121
 Findings = list[dict[str, str]]
@@ -58,13 +57,11 @@ class DiagnosedCluster:
         """The host for faults."""
         return self.hosts[-1]
 
-    def process(self, name: str) -> ProcessIdentity:
-        """Return the sharded `node`, the `proxy` or the `supervisor` of the faulty host."""
-        state = HostState(self.faulty.cli.directory, self.faulty.cli.config)
-        node = state.nodes[state.config.find_node(str(PORT)).node_id].identity
-        process = {"node": node, "proxy": state.proxy, "supervisor": state.supervisor}[name]
-        assert process is not None
-        return process
+    @property
+    def faulty_node(self) -> ProcessIdentity:
+        """The process of the faulty host's sharded node."""
+        cli = self.faulty.cli
+        return cli.node_process(cli.config.nodes.index(cli.config.find_node(str(PORT))))
 
     def expect(
         self, cause: str, *, symptoms: str = "", words: Sequence[str] = (), hosts: Sequence[Host] = ()

@@ -5,7 +5,7 @@ import signal
 import socket
 import ssl
 import subprocess
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial
 from http.client import HTTPConnection
@@ -20,10 +20,8 @@ from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos import hosts as chaos_hosts
-from pycluster.chaos.boot import record_holder
 from pycluster.chaos.namespaces import Machine, routing_rules
 from pycluster.cluster.map.placement_changes import is_placement_pending
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 PORT, BUS_PORT = chaos_hosts.PORT, chaos_hosts.BUS_PORT
 
@@ -67,10 +65,6 @@ class Host(chaos_hosts.Host):
         self.cli = attrs.evolve(
             self.cli, command_prefix=(*self.cli.command_prefix, "env", f"LD_PRELOAD={library}")
         )
-
-    def process(self, record: Path) -> ProcessIdentity | None:
-        """Return the process that holds a pid record, also after a `power_cut`."""
-        return record_holder(record)
 
     @property
     def folder(self) -> Path:
@@ -194,6 +188,14 @@ def connect(address: str, port: int, **options: Any) -> Any:
     client = redis.Redis(address, port, decode_responses=True, socket_timeout=5, **options)
     client.ping()
     return client
+
+
+def primary_host(hosts: Sequence[Host], plain_port: int = 0, observer: Host | None = None) -> Host:
+    """Return the host of a one-shard keyspace's primary, in the map of `observer` or of the first host."""
+    cluster_map = (observer or hosts[0]).cluster_map
+    [shard] = [each for each in cluster_map.shards if each.plain_port == plain_port]
+    host_id = cluster_map.members_by_id[shard.primary_id].host_id
+    return next(host for host in hosts if host.host_id == host_id)
 
 
 def wait_for_voters(host: Host, count: int) -> None:

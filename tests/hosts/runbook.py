@@ -13,7 +13,7 @@ import pytest
 import redis
 from hosts.checklist import PASSWORD, Setup
 from hosts.machines import Host, wait_for_placement
-from support.advice import wait_for_report
+from support.advice import wait_for_clean_report
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import power_cut
@@ -150,7 +150,7 @@ class Runbook:
     def check(self, *hosts: Host) -> None:
         """Check `doctor`, the data, the replicas, the credentials, and writes to both ports of every host."""
         with ThreadPoolExecutor() as pool:
-            list(pool.map(_wait_for_clean_report, hosts))
+            list(pool.map(wait_for_clean_report, [host.cli for host in hosts]))
         hosts = tuple(host for host in hosts if host.cli.config.nodes)
         self.check_data(hosts[-1])
         _compare_replicas(*hosts)
@@ -207,7 +207,3 @@ def _try_save(node: Any) -> bool:
         if isinstance(exc, redis.ResponseError) and "in progress" not in str(exc):
             raise
         return False
-
-
-def _wait_for_clean_report(host: Host) -> None:
-    wait_for_report(host.cli, "doctor", lambda output: output.startswith("no problems found"))

@@ -8,6 +8,8 @@ from hosts.clients import cluster_client
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
+from pycluster.chaos.hosts import primary_host_ids
+
 VALUES = {f"key:{number}": str(number).encode() for number in range(20)}
 
 
@@ -67,7 +69,7 @@ def _add_shard(host: Host, other: Host, *, is_acknowledged: bool) -> None:
     other.cli.succeed("move-slots", "0-99", "--to", address)
     assert re.search(r"moved \d+ slots", other.cli.succeed("rebalance"))
     assert other.node(1).execute_command("CLUSTER FAILOVER")
-    wait_until(lambda: _has_primary(other, host), "the switchover")
+    wait_until(lambda: other.host_id in primary_host_ids(host.cluster_map), "the switchover")
 
 
 def _inspect(host: Host) -> None:
@@ -77,10 +79,3 @@ def _inspect(host: Host) -> None:
     assert "key:" in host.cli.succeed("hotkeys", "--big")
     assert "key:*" in host.cli.succeed("usage")
     assert "bus" in host.cli.succeed("logs")
-
-
-def _has_primary(host: Host, observer: Host) -> bool:
-    cluster_map = observer.cluster_map
-    return any(
-        cluster_map.members_by_id[shard.primary_id].host_id == host.host_id for shard in cluster_map.shards
-    )

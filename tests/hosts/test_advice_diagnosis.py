@@ -19,7 +19,7 @@ import pytest
 import redis
 from hosts.checklist import APPLICATION_LOGIN, PASSWORD
 from hosts.diagnosis import METRICS_PORT, DiagnosedCluster
-from hosts.machines import BUS_PORT, PORT, Host, blocked_replication
+from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, primary_host
 from hosts.runbook import CACHE_PORT, REDIS_PORT
 from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
@@ -90,14 +90,6 @@ def leaked_connections(host: Host, port: int) -> Iterator[None]:
         yield
 
 
-def primary_host(cluster: DiagnosedCluster, plain_port: int = 0) -> Host:
-    cluster_map = cluster.hosts[0].cluster_map
-    [shard] = [each for each in cluster_map.shards if each.plain_port == plain_port]
-    return next(
-        each for each in cluster.hosts if each.host_id == cluster_map.members_by_id[shard.primary_id].host_id
-    )
-
-
 def fetch(host: Host, path: str) -> str:
     return host.fetch(METRICS_PORT, path, f"default:{PASSWORD}", is_local=path == "/ready")[1]
 
@@ -126,7 +118,7 @@ def test_file_descriptors_run_out(cluster: DiagnosedCluster) -> None:
 
 
 def test_proxy_crashes(cluster: DiagnosedCluster) -> None:
-    cluster.process("proxy").send_signal(signal.SIGABRT)
+    cluster.faulty.cli.proxy.send_signal(signal.SIGABRT)
     finding = cluster.expect(f"proxy-crash .*SIGABRT.*lost all clients; clients of port {REDIS_PORT}")
     assert [host.cli.status()["state"] for host in cluster.hosts] == ["degraded"] * 3
     wait_until(
@@ -137,7 +129,7 @@ def test_proxy_crashes(cluster: DiagnosedCluster) -> None:
 
 @pytest.mark.extended
 def test_node_is_killed_by_an_unknown_sender(cluster: DiagnosedCluster) -> None:
-    cluster.process("node").send_signal(signal.SIGKILL)
+    cluster.faulty_node.send_signal(signal.SIGKILL)
     cluster.expect(f"killed .*{PORT}: .*the sender is unknown")
     cluster.faulty.cli.succeed("restart", str(PORT))
 
@@ -145,20 +137,20 @@ def test_node_is_killed_by_an_unknown_sender(cluster: DiagnosedCluster) -> None:
 @pytest.mark.extended
 @pytest.mark.usefixtures("without_watchdogs")
 def test_node_is_suspended(cluster: DiagnosedCluster) -> None:
-    cluster.process("node").send_signal(signal.SIGSTOP)
+    cluster.faulty_node.send_signal(signal.SIGSTOP)
     cluster.apply(cluster.expect(f"silent .*{PORT}: .*suspended.*kill -CONT", words=[SILENT]))
 
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("without_watchdogs")
 def test_proxy_is_suspended(cluster: DiagnosedCluster) -> None:
-    cluster.process("proxy").send_signal(signal.SIGSTOP)
+    cluster.faulty.cli.proxy.send_signal(signal.SIGSTOP)
     cluster.apply(cluster.expect("proxy .*suspended.*kill -CONT"))
 
 
 @pytest.mark.extended
 def test_supervisor_is_suspended(cluster: DiagnosedCluster) -> None:
-    cluster.process("supervisor").send_signal(signal.SIGSTOP)
+    cluster.faulty.cli.supervisor.send_signal(signal.SIGSTOP)
     cluster.apply(cluster.expect("supervisor .*suspended"))
 
 
@@ -179,7 +171,7 @@ def test_script_never_ends(cluster: DiagnosedCluster) -> None:
 
 @pytest.mark.extended
 def test_replica_differs(cluster: DiagnosedCluster) -> None:
-    primary = primary_host(cluster)
+    primary = primary_host(cluster.hosts)
     others = [each for each in cluster.hosts if each != primary]
     node, replica = primary.node(), others[0].node()
     node.set("key", "value")
@@ -197,7 +189,7 @@ def test_replica_differs(cluster: DiagnosedCluster) -> None:
 
 @pytest.mark.extended
 def test_memory_is_full(cluster: DiagnosedCluster) -> None:
-    host = primary_host(cluster)
+    host = primary_host(cluster.hosts)
     host.cli.succeed("config", "set", "maxmemory", "16mb")
     node = host.node()
     with pytest.raises(redis.OutOfMemoryError):
@@ -211,21 +203,21 @@ def test_memory_is_full(cluster: DiagnosedCluster) -> None:
 @pytest.mark.extended
 def test_disk_is_full(cluster: DiagnosedCluster) -> None:
     fill_disk(filler := cluster.faulty.folder / "filler")
-    primary_host(cluster).set_once_writable("key", "x" * 100_000)
+    primary_host(cluster.hosts).set_once_writable("key", "x" * 100_000)
     cluster.expect("disk .*no space left.*free space")
     filler.unlink()
 
 
 @pytest.mark.extended
 def test_disk_is_slow(cluster: DiagnosedCluster) -> None:
-    pid = cluster.process("node").pid
+    pid = cluster.faulty_node.pid
     threads = [
         f"--attach={each.name}" for each in Path(f"/proc/{pid}/task").iterdir() if each.name != str(pid)
     ]
     delay = ["--trace=fsync,fdatasync", "--inject=fsync,fdatasync:delay_enter=300s"]
     with subprocess.Popen([require_program("strace"), *threads, *delay], stderr=subprocess.DEVNULL) as tracer:
         try:
-            primary, replica = primary_host(cluster).node(), cluster.faulty.node()
+            primary, replica = primary_host(cluster.hosts).node(), cluster.faulty.node()
             wait_until(
                 lambda: bool(primary.incr("count") and replica.info()["aof_pending_bio_fsync"]), "an fsync"
             )
@@ -237,8 +229,8 @@ def test_disk_is_slow(cluster: DiagnosedCluster) -> None:
 @pytest.mark.extended
 def test_full_sync_is_stuck_on_a_read_only_disk(cluster: DiagnosedCluster, tmp_path: Path) -> None:
     # A replica never stores a full sync on a tmpfs, which the usual host has.
-    host = next(each for each in cluster.hosts[:2] if each != primary_host(cluster))
-    cli, memory, primary = host.cli, MachineMemory(tmp_path), primary_host(cluster).node()
+    host = next(each for each in cluster.hosts[:2] if each != primary_host(cluster.hosts))
+    cli, memory, primary = host.cli, MachineMemory(tmp_path), primary_host(cluster.hosts).node()
     cli.succeed("config", "set", "maxmemory", "64mb")
     cli.succeed("down")
     CommandLine(cli.path, (*cli.command_prefix, *memory.wrap([]))).succeed("up", "--detach")
@@ -254,7 +246,7 @@ def test_full_sync_is_stuck_on_a_read_only_disk(cluster: DiagnosedCluster, tmp_p
     folder = cli.directory.node_directory(cli.config.find_node(str(PORT)))
     subprocess.run([require_program("chattr"), "+i", folder], check=True)
     try:
-        with blocked_replication([host], primary_host(cluster)):
+        with blocked_replication([host], primary_host(cluster.hosts)):
             primary.client_kill_filter(_type="replica")
             write(2 * primary.info()["repl_backlog_size"] // 100_000)
         cluster.expect(f"disk .*{PORT}: .*full sync.*not permitted.*writable.*do not restart")
@@ -281,7 +273,7 @@ def test_bus_port_is_blocked(cluster: DiagnosedCluster) -> None:
 
 @pytest.mark.extended
 def test_node_port_is_blocked(cluster: DiagnosedCluster) -> None:
-    primary = primary_host(cluster)
+    primary = primary_host(cluster.hosts)
     with blocked_replication([cluster.faulty], primary):
         primary.set_once_writable("key", "value")
         cause = f"(silent|replication) .*allow connections .*to {primary.machine.address}:70"
@@ -315,7 +307,7 @@ def test_host_has_a_wrong_secret(cluster: DiagnosedCluster) -> None:
 
 @pytest.mark.extended
 def test_follower_has_stopped(cluster: DiagnosedCluster) -> None:
-    node = primary_host(cluster).node()
+    node = primary_host(cluster.hosts).node()
     then_ms = 1_000 * (node.time()[0] - 100)
     report = {"database": "shop", "host": "web", "pid": 7, "state": "stopped", "detail": ""}
     counts = {"reported_ms": then_ms, "as_of_ms": then_ms, "changed_rows": 0, "generations": 0}
@@ -326,7 +318,7 @@ def test_follower_has_stopped(cluster: DiagnosedCluster) -> None:
 
 @pytest.mark.extended
 def test_node_has_lost_its_bus(cluster: DiagnosedCluster) -> None:
-    host, node = cluster.faulty, cluster.process("node")
+    host, node = cluster.faulty, cluster.faulty_node
     host.cli.kill_supervisor()
     kill_all([each for each in host.machine.processes() if each != node])
     # The node keeps its files, but not the path of its bus.
@@ -356,7 +348,7 @@ def test_host_is_down(cluster: DiagnosedCluster) -> None:
 @pytest.mark.extended
 def test_last_primary_does_not_return_from_a_power_cut(own_cluster: DiagnosedCluster) -> None:
     cluster = own_cluster
-    missing = primary_host(cluster, REDIS_PORT)
+    missing = primary_host(cluster.hosts, REDIS_PORT)
     others = [each for each in cluster.hosts if each != missing]
     assert missing.connect(REDIS_PORT).set("key", "value")
     power_cut(*cluster.hosts)

@@ -7,9 +7,14 @@ from pathlib import Path
 import pytest
 from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
 from hosts.runbook import RUNBOOK_TIMEOUT_S, Runbook
-from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
+from support.advice import (
+    advised_commands,
+    follow_advice,
+    wait_for_clean_report,
+    wait_for_report,
+    wait_until_resolved,
+)
 
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.supervisor.processes.process import kill_all, stop_all
 
@@ -34,23 +39,17 @@ def _start(runbook: Runbook, *options: str) -> tuple[Host, ...]:
     return hosts
 
 
-def _bus(host: Host) -> ProcessIdentity:
-    bus = host.process(host.cli.directory.bus_pid_file)
-    assert bus is not None
-    return bus
-
-
 def _check(*hosts: Host) -> None:
     for host in hosts:
         wait_for_report(host.cli, "status", lambda output: " is ok" in output and "any one host" in output)
-        wait_for_report(host.cli, "doctor", lambda output: output.startswith("no problems found"))
+        wait_for_clean_report(host.cli)
 
 
 @pytest.mark.extended("the same advice on a host with nodes")
 @pytest.mark.timeout(900)
 def test_suspended_or_dead_witness_votes_again(runbook: Runbook) -> None:
     first, _second, witness = _start(runbook)
-    _bus(witness).send_signal(signal.SIGSTOP)
+    witness.cli.bus.send_signal(signal.SIGSTOP)
     assert "recover" not in wait_for_report(witness.cli, "status", lambda text: "no write lease" in text)
     follow_advice(witness.cli, "bus: not responding")
     _check(witness)
@@ -92,7 +91,7 @@ def test_witness_gets_a_zone_label(runbook: Runbook) -> None:
 def test_witness_replaces_its_damaged_certificate(runbook: Runbook) -> None:
     _first, _second, witness = _start(runbook)
     # A running witness would replace the certificate itself.
-    stop_all([_bus(witness)])
+    stop_all([witness.cli.bus])
     Path(witness.cli.config.settings["tls-cert-file"]).write_text("damaged")
     [start] = advised_commands(witness.cli, "check the clock")
     runbook.run_in_background(witness, start)
@@ -107,7 +106,7 @@ def test_witness_finds_hosts_that_have_moved(runbook: Runbook) -> None:
     second.cli.path.rename(moved.cli.path)
     runbook.start(witness)
     [join] = advised_commands(witness.cli, "do not respond at their known", **JOIN | {"HOST": "10.0.0.4"})
-    stop_all([_bus(witness)])
+    stop_all([witness.cli.bus])
     runbook.run_in_background(witness, join)
     runbook.run(moved, "pycluster up --detach --bind 10.0.0.4")
     runbook.start(first)
@@ -118,7 +117,7 @@ def test_witness_finds_hosts_that_have_moved(runbook: Runbook) -> None:
 def test_remote_node_recovers_from_the_loss_of_its_bus_or_its_host(runbook: Runbook) -> None:
     first, second, _witness = _start(runbook)
     second.cli.kill_supervisor()
-    kill_all([_bus(second)])
+    kill_all([second.cli.bus])
     [doctor] = advised_commands(first.cli, "its bus port does not")
     assert "recover" not in runbook.run(second, doctor, status=1).partition("bus: not responding")[0]
     follow_advice(second.cli, "bus: not responding")

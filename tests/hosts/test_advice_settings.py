@@ -1,7 +1,5 @@
 """The advice of `status` and `doctor` for settings, users and memory resolves the reported problem."""
 
-import os
-import signal
 from typing import Any
 
 import pytest
@@ -10,6 +8,7 @@ from hosts.checklist import APPLICATION_RULES, PASSWORD
 from hosts.machines import PORT, Host
 from hosts.runbook import CACHE_PORT, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook, value_of
 from support.advice import advised_commands, follow_advice, wait_until_resolved
+from support.processes import suspended
 from support.programs import require_program
 from support.waiting import wait_until
 
@@ -51,12 +50,9 @@ def test_lagging_host_and_node_are_reported_on_another_host(runbook: Runbook) ->
         assert str(overrides) in done.stdout
     overrides.rmdir()
     wait_until_resolved(first.cli, "lags behind version", source="status")
-    os.kill(pid := second.cli.pids()[plan.name], signal.SIGSTOP)
-    try:
+    with suspended(second.cli.pids()[plan.name], must_survive=True):
         first.cli.succeed("config", "set", "hz", "30")
         assert f":{plan.port}: has not applied hz: not responding" in first.cli.run("status").stdout
-    finally:
-        os.kill(pid, signal.SIGCONT)
     wait_until_resolved(first.cli, "has not applied", source="status")
     status = first.cli.status()
     versions = [each["settings_version"] for each in (*status["nodes"], *status["elsewhere"])]

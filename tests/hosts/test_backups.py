@@ -15,6 +15,7 @@ from hosts.machines import PORT, Host, wait_for_placement, wait_for_replicas, wa
 from support.command_line import COMMAND_TIMEOUT_S, pycluster
 from support.waiting import wait_until
 
+from pycluster.chaos.hosts import primary_host_ids
 from pycluster.chaos.namespaces import Lan
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.transfer.backup.manifest import Manifest
@@ -58,13 +59,6 @@ def set_everywhere(host: Host, value: str) -> bool:
     return True
 
 
-def has_primary(host: Host, observer: Host) -> bool:
-    cluster_map = observer.cluster_map
-    return any(
-        cluster_map.members_by_id[shard.primary_id].host_id == host.host_id for shard in cluster_map.shards
-    )
-
-
 def dumps_with(folder: Path, value: str) -> list[str]:
     return sorted(path.name for path in folder.glob("*.rdb") if value.encode() in path.read_bytes())
 
@@ -75,7 +69,9 @@ def first_host_partitioned(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
     lost, survivor, _third = hosts
     others = [host.machine for host in hosts[1:]]
     with lan.drop_packets([lost.machine], others), lan.drop_packets(others, [lost.machine]):
-        wait_until(lambda: not has_primary(lost, survivor), "the failover of both shards")
+        wait_until(
+            lambda: lost.host_id not in primary_host_ids(survivor.cluster_map), "the failover of both shards"
+        )
         wait_until(lambda: set_everywhere(survivor, "after-the-cut"), "writes to the new primaries")
         yield
 

@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 from hosts.machines import PORT, Host, blocked_replication, wait_for_replicas, wait_for_voters
-from support.advice import advised_commands, wait_for_report
+from support.advice import advised_commands, wait_for_clean_report
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -77,5 +77,5 @@ def test_doctor_reports_blocked_replication_in_eventual_mode(hosts: tuple[Host, 
         allow = f"remedy: allow connections from {second.machine.address} to {first.machine.address}:{PORT}"
         [restart] = advised_commands(first.cli, allow)
     second.cli.shell(f"{restart} --dir {second.cli.path}")
-    wait_for_report(first.cli, "doctor", lambda output: output.startswith("no problems found"))
+    wait_for_clean_report(first.cli)
     assert second.get("key") == "unreplicated"

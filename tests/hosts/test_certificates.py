@@ -15,6 +15,7 @@ from support.retries import NO_RETRY
 from support.waiting import wait_until
 
 from pycluster.chaos import namespaces
+from pycluster.chaos.hosts import primary_host_ids
 from pycluster.chaos.namespaces import Lan, Machine
 from pycluster.chaos.slow_link import SlowLink
 
@@ -104,7 +105,7 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
     second.join(first)
     wait_for_replicas(first, 1)
     second.node().execute_command("CLUSTER FAILOVER")
-    wait_until(lambda: len(_primary_hosts(first)) == 2, "a primary on each host")
+    wait_until(lambda: len(primary_host_ids(first.cluster_map)) == 2, "a primary on each host")
     client = lan.machines[-1]
     addresses = [(host.machine.address, PORT + index) for host in hosts[:2] for index in range(2)]
     with Writer(client, addresses, KEYS, **APPLICATION_LOGIN).running() as writer:
@@ -119,9 +120,3 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
         for host in hosts[:2]:
             host.cli.succeed("up", "--tls-required", "yes")
             writer.wait_for_all()
-
-
-def _primary_hosts(host: Host) -> set[str]:
-    """Return the IDs of the hosts that run primaries."""
-    cluster_map = host.cluster_map
-    return {cluster_map.members_by_id[shard.primary_id].host_id for shard in cluster_map.shards}

@@ -10,8 +10,6 @@ from hosts.machines import Host, wait_for_replicas, wait_for_voters
 from hosts.test_description import NODE, up
 from support.waiting import wait_until
 
-from pycluster.supervisor.directory.adoption import running_supervisor
-
 
 def execute(host: Host, port: int, command: str, database: int = 0) -> Any:
     with host.client(port, is_admin=command.startswith("KEYS"), db=database, decode_responses=True) as client:
@@ -94,8 +92,7 @@ def test_next_supervisor_completes_an_interrupted_close(hosts: tuple[Host, ...])
     first.up(*NODE, "--redis-port", "6379")
     second.join(first)
     wait_for_replicas(first, 1)
-    supervisor = running_supervisor(second.cli.directory)
-    assert supervisor is not None
+    supervisor = second.cli.supervisor
     with ThreadPoolExecutor() as pool:
         pool.submit(second.cli.run, "up", "--redis-port", "6379=0", "--yes")
         wait_until(lambda: len(first.cluster_map.shards) == 1, "the commit")

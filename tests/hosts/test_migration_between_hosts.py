@@ -11,13 +11,13 @@ import pytest
 import redis
 from hosts.machines import Host, blocked_replication, connect, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
+from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.chaos.local_host import load_persistent_state
 from pycluster.chaos.namespaces import Lan
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.messages.peers import Ballot
-from pycluster.supervisor.directory.adoption import running_bus
 
 KEYS = 2_000
 SLOT = 8_338
@@ -114,24 +114,13 @@ def promised_ballot(host: Host) -> Ballot:
     return load_persistent_state(host.cli.path).acceptor_state.promised
 
 
-def signal_bus(host: Host, signal_number: signal.Signals) -> None:
-    bus = running_bus(host.cli.directory)
-    assert bus is not None
-    assert bus.send_signal(signal_number)
-
-
-@contextmanager
-def suspended_bus(_lan: Lan, host: Host) -> Iterator[None]:
-    signal_bus(host, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        signal_bus(host, signal.SIGCONT)
+def suspended_bus(_lan: Lan, host: Host) -> AbstractContextManager[None]:
+    return suspended(host.cli.bus, must_survive=True)
 
 
 @contextmanager
 def killed_bus(_lan: Lan, host: Host) -> Iterator[None]:
-    signal_bus(host, signal.SIGKILL)
+    assert host.cli.bus.send_signal(signal.SIGKILL)
     yield
 
 

@@ -18,7 +18,6 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME
 from pycluster.chaos.namespaces import Lan
-from pycluster.supervisor.directory import adoption
 
 PLAIN_PORT = 6379
 LONG_PARTITION_S = 14
@@ -107,8 +106,7 @@ def test_relay_delivers_replies_through_planned_steps_and_hides_its_handshake(
 
     # A suspended bus cannot send the token of the primary's next incarnation.
     assert client(second, PLAIN_PORT).llen("jobs") == 1
-    bus = adoption.lock_holder(second.cli.directory.bus_pid_file)
-    assert bus is not None
+    bus = second.cli.bus
     port, pid = (direct.info("server")[field] for field in ("tcp_port", "process_id"))
     bus.send_signal(signal.SIGSTOP)
     psutil.Process(pid).kill()
@@ -159,8 +157,7 @@ def test_links_to_a_suspended_primary_with_a_closed_window_are_kept(pair: tuple[
         assert relayed.recv(100) == b"+PONG\r\n"
         # The bus would kill the suspended node, and the supervisor would replace the suspended bus.
         first.cli.kill_supervisor()
-        bus = adoption.running_bus(first.cli.directory)
-        assert bus is not None
+        bus = first.cli.bus
         bus.send_signal(signal.SIGSTOP)
         process.suspend()
         sent = relayed.send(request)

@@ -10,7 +10,7 @@ import pymemcache
 import pytest
 from hosts.checklist import APPLICATION_LOGIN
 from hosts.clients import Writer
-from hosts.machines import Host, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, primary_host, wait_for_replicas, wait_for_voters
 from redis.sentinel import Sentinel
 from support.waiting import wait_until
 
@@ -61,14 +61,6 @@ def relay_options(host: Host) -> dict[str, Any]:
     return host.redis_options | {"ssl_check_hostname": False}
 
 
-def primary_host(cluster_hosts: tuple[Host, ...], observer: Host) -> Host:
-    """Return the host that runs the plain port's primary, according to the cluster map of `observer`."""
-    cluster_map = observer.cluster_map
-    [shard] = [shard for shard in cluster_map.shards if shard.plain_port]
-    host_id = cluster_map.members_by_id[shard.primary_id].host_id
-    return next(host for host in cluster_hosts if host.host_id == host_id)
-
-
 @pytest.mark.extended
 @pytest.mark.usefixtures("outside")
 def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
@@ -98,7 +90,8 @@ def test_every_host_serves_the_plain_port_and_survives_losing_the_primary(
         writer.wait_for_all()
         with lan.isolate(lost.machine):
             wait_until(
-                lambda: primary_host(cluster_hosts, others[0]) in others, "the failover to another host"
+                lambda: primary_host(cluster_hosts, PLAIN_PORT, others[0]) in others,
+                "the failover to another host",
             )
             writer.wait_for_all()
             # A client that was relayed through another host is notified that the primary is gone, and

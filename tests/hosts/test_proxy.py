@@ -15,7 +15,6 @@ from proxy.messages import message_workloads
 from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.namespaces import Lan
-from pycluster.supervisor.directory import adoption
 
 PROXY_PORT = 6379
 CACHE_PORT = 6380
@@ -116,8 +115,7 @@ def test_subscriber_survives_a_switchover_while_its_bus_is_stalled(hosts: tuple[
     remote.up("--nodes", "2", "--replicas", "1", "--cache-port", f"{CACHE_PORT},timeout=60", *options)
     local.join(remote, "--nodes", "1")
     wait_for_replicas(remote, 1)
-    bus = adoption.running_bus(local.cli.directory)
-    assert bus is not None
+    bus = local.cli.bus
     with (
         local.client(CACHE_PORT).pubsub() as subscriber,
         remote.client(PORT + 1, is_admin=True, socket_timeout=90) as replica,

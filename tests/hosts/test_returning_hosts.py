@@ -6,9 +6,10 @@ from functools import partial
 
 import pytest
 import redis
-from hosts.machines import Host, wait_for_replicas, wait_for_voters
+from hosts.machines import Host, primary_host, wait_for_replicas, wait_for_voters
 from support.waiting import wait_until
 
+from pycluster.chaos.boot import record_holder
 from pycluster.chaos.local_host import load_persistent_state
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
@@ -45,22 +46,20 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
     assert second.node().execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: second.set("key", "value") == "", "writes to be accepted")
     # The failover depends on this host's report, because no other host can see its node exit.
-    primary = _node_process(second)
-    assert primary is not None
-    primary.send_signal(signal.SIGKILL)
+    second.cli.node_process(0).send_signal(signal.SIGKILL)
     wait_until(
         lambda: "" in [host.set("key", "other") for host in hosts if _node_process(host)], "a new primary"
     )
 
     # The first host saves the map that names the new primary in the background.
-    wait_until(lambda: _primary_host(hosts).set("key", "other") == "", "the first host's saved cluster map")
-    primary_host = _primary_host(hosts)
+    wait_until(lambda: primary_host(hosts).set("key", "other") == "", "the first host's saved cluster map")
+    new_primary = primary_host(hosts)
     wait_for_replicas(first, 2)
     for start in range(0, MANY_KEYS, BATCH_SIZE):
-        wait_until(partial(_fills, primary_host, start), "a batch of keys")
+        wait_until(partial(_fills, new_primary, start), "a batch of keys")
     # Each call must end before the client's socket timeout.
-    wait_until(lambda: primary_host.node().waitaof(1, 2, 1_000) == [1, 2], "the fsync on all hosts")
-    count = primary_host.node().dbsize()
+    wait_until(lambda: new_primary.node().waitaof(1, 2, 1_000) == [1, 2], "the fsync on all hosts")
+    count = new_primary.node().dbsize()
     for host in hosts:
         host.power_cut()
     loads = sum(map(_count_loads, hosts))
@@ -106,23 +105,15 @@ def test_recover_command_promotes_the_most_up_to_date_surviving_replica(hosts: t
 def _kill_bus(host: Host) -> None:
     """Kill the host's bus and wait for the supervisor to restart it."""
     record = host.cli.directory.bus_pid_file
-    wait_until(lambda: host.process(record) is not None, "a running bus")
-    bus = host.process(record)
-    assert bus is not None
+    wait_until(lambda: record_holder(record) is not None, "a running bus")
+    bus = host.cli.bus
     bus.send_signal(signal.SIGKILL)
-    wait_until(lambda: host.process(record) not in (None, bus), "the restarted bus")
+    wait_until(lambda: record_holder(record) not in (None, bus), "the restarted bus")
 
 
 def _node_process(host: Host) -> ProcessIdentity | None:
     [plan] = host.cli.config.nodes
-    return host.process(host.cli.directory.node_record_file(plan))
-
-
-def _primary_host(hosts: tuple[Host, ...]) -> Host:
-    """Return the primary's host according to the first host's saved cluster map."""
-    cluster_map = hosts[0].cluster_map
-    (shard,) = cluster_map.shards
-    return next(host for host in hosts if host.host_id == cluster_map.members_by_id[shard.primary_id].host_id)
+    return record_holder(host.cli.directory.node_record_file(plan))
 
 
 def _fills(host: Host, start: int) -> bool:

@@ -5,7 +5,13 @@ import re
 import pytest
 from hosts.machines import Host, running_witness, wait_for_replicas, wait_for_voters
 from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook
-from support.advice import advised_commands, follow_advice, wait_for_report, wait_until_resolved
+from support.advice import (
+    advised_commands,
+    follow_advice,
+    wait_for_clean_report,
+    wait_for_report,
+    wait_until_resolved,
+)
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
@@ -74,7 +80,7 @@ def test_recovery_resumes_after_the_hosts_were_removed(runbook: Runbook, *, is_r
     runbook.run(second, printed_restore(runbook.run(second, recover, stdin="y\n")))
     for port in (REDIS_PORT, CACHE_PORT, PLAIN_PORT):
         assert second.connect(port).get("key") == str(port)
-    wait_for_report(second.cli, "doctor", lambda output: output.startswith("no problems found"))
+    wait_for_clean_report(second.cli)
     assert "nothing to recover" in runbook.run(second, recover, status=2)
 
 

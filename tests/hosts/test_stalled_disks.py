@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from support.command_line import CommandLine
+from support.processes import live_process
 from support.waiting import wait_until
 
 from pycluster.chaos.disks import DiskImage
@@ -17,7 +18,6 @@ from pycluster.chaos.matrix.deployments import probe_capabilities
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 from pycluster.supervisor.directory.bus_state import lease_error
-from pycluster.supervisor.directory.records import lock_holder
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.processes.process import STOP_TIMEOUT_MS
 
@@ -110,8 +110,7 @@ def test_status_reports_restarts_that_wait_for_the_disk(hosts: tuple[Host, ...],
         [host], [disk] = hosts, disks
         host.up("--nodes", "2", "--replicas", "1", "--appendonly", "no", *OPTIONS)
         wait_for_replicas(host, 1)
-        proxy = lock_holder(host.cli.directory.proxy_pid_file)
-        assert proxy is not None
+        proxy = host.cli.proxy
         with disk.frozen():
             replica = _kill_replica(host, is_logging=is_logging)
             assert proxy.send_signal(signal.SIGKILL)
@@ -141,8 +140,7 @@ def test_crashed_primary_is_replaced_while_its_log_thread_is_blocked(hosts: tupl
             with first.node(0) as primary:
                 assert primary.set("key", 1)
                 assert primary.wait(2, 0) == 2
-                process = ProcessIdentity.from_pid(primary.info()["process_id"])
-                assert process is not None
+                process = live_process(primary.info()["process_id"])
                 _block_log_thread(primary, process)
             assert process.send_signal(signal.SIGKILL)
             wait_until(lambda: _is_primary(second) or _is_primary(third), "the failover")
@@ -216,8 +214,7 @@ def _kill_replica(host: Host, *, is_logging: bool = False) -> str:
         with host.node(index) as node:
             info = node.info()
         if info["role"] == "slave":
-            process = ProcessIdentity.from_pid(info["process_id"])
-            assert process is not None
+            process = live_process(info["process_id"])
             if is_logging:
                 with host.node(index) as node:
                     _block_log_thread(node, process)

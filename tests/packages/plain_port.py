@@ -3,7 +3,7 @@
 from urllib.parse import urlsplit
 
 import redis
-from proxy.clusters import kill_process
+from support.processes import kill_process
 from support.waiting import wait_until
 
 from pycluster.supervisor.testing.local_cluster import LocalCluster

@@ -7,8 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 from planned.trial import Trial
 
-from pycluster.chaos.boot import record_holder
-
 INTERRUPTED_AFTER_S = 0.4
 
 Step = Callable[[Trial], object]
@@ -40,6 +38,5 @@ def kill_supervisor(trial: Trial) -> None:
 
 def kill_bus(trial: Trial) -> None:
     """Kill the bus with SIGKILL. The supervisor restarts it."""
-    bus = record_holder(trial.cli.directory.bus_pid_file)
-    assert bus is not None
+    bus = trial.cli.bus
     bus.send_signal(signal.SIGKILL)

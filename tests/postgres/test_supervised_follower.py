@@ -68,10 +68,8 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path: Path) -> Iterator[Host]:
-    cli = CommandLine(tmp_path / "data")
-    yield Host(cli, find_free_port_range(2))
-    if cli.directory.config_file.exists():
-        cli.run("down")
+    with CommandLine(tmp_path / "data") as cli:
+        yield Host(cli, find_free_port_range(2))
 
 
 @pytest.fixture

@@ -1,11 +1,8 @@
 """A cluster with proxy ports, and the faults that tests inject into it."""
 
 import itertools
-import os
-import select
-import signal
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any, cast
 
 import psutil
@@ -13,11 +10,11 @@ import redis
 from differential.server import Process, Server
 from differential.wire import Wire
 from support.command_line import CommandLine
+from support.processes import kill_process
 from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import key_slot
-from pycluster.runtime.lifecycle.pidfds import open_pidfd
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.monitoring.report.report import NodeReport
@@ -179,32 +176,6 @@ def proxied_cluster(
     settings = {"cluster-databases": "16", "cluster-node-timeout": "240000", **(settings or {})}
     with LocalCluster(nodes=nodes, replicas=replicas, plain_port=plain_port, settings=settings) as local:
         yield ProxiedCluster(local, timeout_s=timeout_s, workers=workers)
-
-
-@contextmanager
-def suspended(pid: int | None) -> Iterator[None]:
-    """Stop a process with SIGSTOP for the duration of the block."""
-    assert pid is not None
-    process = psutil.Process(pid)
-    process.suspend()
-    try:
-        wait_until(lambda: process.status() == psutil.STATUS_STOPPED, "the process to stop")
-        yield
-    finally:
-        # The cluster kills a hung primary in order to replace it.
-        with suppress(psutil.NoSuchProcess):
-            process.resume()
-
-
-def kill_process(pid: int | None) -> None:
-    """Send SIGKILL to a process and wait until it has exited. Its parent need not reap it."""
-    assert pid is not None
-    descriptor = open_pidfd(pid)
-    try:
-        os.kill(pid, signal.SIGKILL)
-        assert select.select([descriptor], [], [], WAIT_TIMEOUT_S)[0]
-    finally:
-        os.close(descriptor)
 
 
 def _owns(node: NodeReport, key: str) -> bool:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 from differential.wire import CLOSED, Wire
-from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, proxied_cluster, suspended
+from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, proxied_cluster
+from support.processes import suspended
 from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 
 pytestmark = pytest.mark.extended

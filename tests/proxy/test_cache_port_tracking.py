@@ -5,10 +5,11 @@ from collections.abc import Iterator
 import pytest
 from differential.server import Server
 from differential.wire import Wire
-from proxy.clusters import ProxiedCluster, connect, proxied_cluster, suspended
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands
 from proxy.redis_port import call, client_fields, read_until, send
 from redis.cache import CacheConfig
+from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.client import key_slot

@@ -76,7 +76,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LimitedCluster
     folder, port = tmp_path_factory.mktemp("limits"), find_free_port_range(12)
     authority, cli = Authority.make(folder / "ca"), CommandLine(folder / "data")
     files = [arg for name, path in authority.issue("node").items() for arg in (f"--{name}", path)]
-    try:
+    with cli:
         output = attrs.evolve(cli, command_prefix=("prlimit", f"--nofile={FILE_LIMIT}")).succeed(
             *("up", "--detach", "--port", str(port), "--nodes", "4", "--replicas", "1", "--save", ""),
             *("--redis-port", f"{port + 9},timeout=30", "--cache-port", f"{port + 10},timeout=2"),
@@ -85,8 +85,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LimitedCluster
         )
         tls = ssl.create_default_context(cafile=authority.certificate)
         yield LimitedCluster(cli, port, port + 9, port + 10, port + 11, output, tls)
-    finally:
-        cli.run("down")
 
 
 @pytest.fixture

@@ -9,10 +9,11 @@ from functools import partial
 
 import pytest
 from differential.wire import CLOSED, Wire, encode
-from proxy.clusters import ProxiedCluster, connect, proxied_cluster, suspended
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
 from proxy.redis_port import call, send
+from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.cluster.controller.switchover import SWITCHOVER_TIMEOUT_MS

@@ -10,9 +10,10 @@ from functools import partial
 
 import pytest
 from differential.wire import FrameReader, Wire, encode
-from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster, suspended
+from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands
 from support.certificates import Authority
+from support.processes import suspended
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.supervisor.changes.checks.ports import find_free_port_range

@@ -8,8 +8,9 @@ import pytest
 import redis
 from differential.wire import Wire, encode
 from proxy import load
-from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands
+from support.processes import kill_process, suspended
 from support.tiers import RUN_ALL
 from support.waiting import WAIT_TIMEOUT_S, attempts_until_timeout, wait_until
 

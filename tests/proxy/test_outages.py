@@ -6,8 +6,9 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 import pytest
 from differential.memcached_pair import MemcachedWire
 from differential.wire import CLOSED, Wire, encode
-from proxy.clusters import ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands
+from support.processes import kill_process, suspended
 from support.waiting import wait_until
 
 TIMEOUT_S = 2

@@ -10,8 +10,9 @@ from differential.conversations import check_conversation
 from differential.pair import Pair
 from differential.server import Server
 from differential.wire import Wire, encode
-from proxy.clusters import ProxiedCluster, connect, proxied_cluster, suspended
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands, proxy_pair
+from support.processes import suspended
 from support.waiting import wait_until
 
 # Every message is read with `<`, because a message can arrive after the reply to PUBLISH.

@@ -13,9 +13,10 @@ from differential.conversations import check_conversation
 from differential.pair import Pair
 from differential.server import Server, start_oracle
 from differential.wire import CLOSED, Wire, encode
-from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.clusters import HOST, MEBIBYTE, ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands, proxy_pair
 from proxy.redis_port import call, client_fields, make_busy, read_until, send
+from support.processes import kill_process, suspended
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 TIMEOUT_S = 1

@@ -6,9 +6,10 @@ from contextlib import ExitStack, contextmanager
 import pytest
 from differential.wire import CLOSED, Wire, encode
 from proxy import load
-from proxy.clusters import HOST, ProxiedCluster, connect, kill_process, proxied_cluster, suspended
+from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands
 from proxy.redis_port import call, client_fields, read_until, send
+from support.processes import kill_process, suspended
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import Cluster

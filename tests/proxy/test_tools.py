@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster, suspended
+from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster
 from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import run_command
+from support.processes import suspended
 from support.programs import require_program
 from support.real_server import server
 

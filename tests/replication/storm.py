@@ -1,8 +1,6 @@
 """Seeded fault injection for replicating servers: links are cut, and processes are paused and killed."""
 
-import os
 import random
-import signal
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -11,6 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import attrs
 import redis
 from replication.servers import Peer, StartPeer, fill, run_writes
+from support.processes import suspended
 from support.tcp_proxy import TcpProxy
 
 from pycluster.chaos.replicas.comparison import compare_shard
@@ -159,11 +158,8 @@ class Storm:
     def _pause_a_replica(self) -> None:
         member = self._random_member(replica=True)
         self._note("paused", member)
-        os.kill(member.peer.process.pid, signal.SIGSTOP)
-        try:
+        with suspended(member.peer.process.pid):
             time.sleep(self._rng.random())
-        finally:
-            os.kill(member.peer.process.pid, signal.SIGCONT)
 
     def _kill_one(self) -> None:
         member = self._random_member()

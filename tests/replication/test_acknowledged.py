@@ -1,24 +1,11 @@
 """Acknowledged writes and WAIT: replies that are held until replicas have the write."""
 
-import os
-import signal
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 import redis
-from replication.servers import Peer, StartPeer, wait_in_sync
-
-
-@contextmanager
-def paused(peer: Peer) -> Iterator[None]:
-    """Pause a server with SIGSTOP for the duration of the block."""
-    os.kill(peer.process.pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        os.kill(peer.process.pid, signal.SIGCONT)
+from replication.servers import StartPeer, wait_in_sync
+from support.processes import suspended
 
 
 @pytest.mark.parametrize("replica_kind", ["ours", "valkey", "redis"])
@@ -30,7 +17,7 @@ def test_wait_returns_how_many_replicas_have_the_writes(start: StartPeer, replic
     primary.client.set("k", "v")
     assert primary.client.wait(2, 10_000) == 2
     assert (one.client.get("k"), other.client.get("k")) == ("v", "v")
-    with paused(other):
+    with suspended(other.process.pid):
         primary.client.set("k", "w")
         assert primary.client.wait(1, 10_000) >= 1
         assert primary.client.wait(2, 50) == 1
@@ -63,7 +50,7 @@ def test_unacknowledged_write_returns_an_error_after_ack_timeout(start: StartPee
     wait_in_sync(primary, replica)
     assert primary.command("CLIENT", "CONSISTENCY", "ACKNOWLEDGED", 1) in (True, "OK")
     assert primary.client.set("k", "v")
-    with paused(replica):
+    with suspended(replica.process.pid):
         primary.client.config_set("ack-timeout", 100)
         with pytest.raises(
             redis.ResponseError, match="the write is confirmed by 0 of 1 replicas within 100 ms"
@@ -95,7 +82,7 @@ def test_replies_after_a_held_reply_stay_in_order(start: StartPeer) -> None:
             pipe.ping()
             received.extend(pipe.execute())
 
-    with paused(replica):
+    with suspended(replica.process.pid):
         thread = threading.Thread(target=send_pipeline)
         thread.start()
         # The write has been executed and is visible to other clients, but is not acknowledged yet.

@@ -1,7 +1,5 @@
 """FAILOVER swaps the roles of a primary and a replica, with pycluster or Valkey on either side."""
 
-import os
-import signal
 import threading
 from contextlib import suppress
 
@@ -9,6 +7,7 @@ import pytest
 import redis
 from replication.servers import Peer, StartPeer, fill, wait_acknowledged, wait_in_sync
 from replication.test_partial_resync import sync_counts
+from support.processes import suspended
 from support.waiting import wait_until
 
 
@@ -69,8 +68,7 @@ def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartP
         primary.command("FAILOVER", "FORCE")
     with pytest.raises(redis.ResponseError, match="not valid when server is a replica"):
         replica.command("FAILOVER")
-    os.kill(replica.process.pid, signal.SIGSTOP)
-    try:
+    with suspended(replica.process.pid):
         primary.command("FAILOVER", "TIMEOUT", 100)
         wait_for_failover_end(primary)
         primary.command("FAILOVER")
@@ -79,8 +77,6 @@ def test_failover_validates_arguments_and_ends_on_timeout_or_abort(start: StartP
             primary.command("REPLICAOF", "NO", "ONE")
         primary.command("FAILOVER", "ABORT")
         assert primary.client.set("k", "v")
-    finally:
-        os.kill(replica.process.pid, signal.SIGCONT)
     wait_in_sync(primary, replica)
     assert sync_counts(primary) == (1, 0)
 
@@ -89,15 +85,12 @@ def test_forced_failover_waits_for_a_paused_replica(start: StartPeer) -> None:
     primary, replica = start(), start()
     replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
-    os.kill(replica.process.pid, signal.SIGSTOP)
-    try:
+    with suspended(replica.process.pid):
         primary.client.set("never", "acknowledged")
         primary.command("FAILOVER", "TO", "127.0.0.1", replica.port, "TIMEOUT", 100, "FORCE")
         in_progress = "failover-in-progress"
         wait_until(lambda: primary.info["master_failover_state"] == in_progress, "the failover")
         assert primary.info["role"] == "slave"
-    finally:
-        os.kill(replica.process.pid, signal.SIGCONT)
     wait_for_failover_end(primary)
     wait_in_sync(replica, primary)
     assert replica.info["role"] == "master"

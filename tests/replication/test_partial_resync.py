@@ -1,10 +1,8 @@
 """A reconnecting replica uses a partial resync whenever possible."""
 
-import os
-import signal
-
 import pytest
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_acknowledged, wait_in_sync
+from support.processes import suspended
 from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
@@ -168,15 +166,12 @@ def test_paused_replica_is_disconnected_at_its_buffer_limit_and_resyncs(start: S
     replica = start()
     replica.replicate_from(primary.port)
     wait_in_sync(primary, replica)
-    os.kill(replica.process.pid, signal.SIGSTOP)
-    try:
+    with suspended(replica.process.pid):
         number = 0
         while primary.info["connected_slaves"]:
             primary.client.set(f"k{number % 10}", "x" * 500_000)
             number += 1
             assert number < 1_000
-    finally:
-        os.kill(replica.process.pid, signal.SIGCONT)
     replica.wait_linked()
     wait_in_sync(primary, replica)
 

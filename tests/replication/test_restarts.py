@@ -1,13 +1,12 @@
 """A restarted node resumes replication from the position in its files, and so do its replicas."""
 
-import os
-import signal
 from pathlib import Path
 
 import pytest
 import redis
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_acknowledged, wait_in_sync
 from replication.test_partial_resync import sync_counts
+from support.processes import suspended
 from support.tcp_proxy import TcpProxy
 from support.waiting import wait_until
 
@@ -223,8 +222,7 @@ def test_shutdown_waits_for_a_replica_that_has_not_acknowledged_its_full_sync(
 def test_shutdown_that_waits_for_a_replica_can_be_aborted(start: StartPeer) -> None:
     primary, replica = start(), start()
     replica.replicate_from(primary.port)
-    os.kill(replica.process.pid, signal.SIGSTOP)
-    try:
+    with suspended(replica.process.pid):
         primary.client.set("not", "acknowledged")
         primary.process.process.terminate()
         wait_until(
@@ -234,6 +232,4 @@ def test_shutdown_that_waits_for_a_replica_can_be_aborted(start: StartPeer) -> N
         assert primary.client.set("k", "v")
         with pytest.raises(redis.ResponseError, match="No shutdown in progress"):
             primary.command("SHUTDOWN", "ABORT")
-    finally:
-        os.kill(replica.process.pid, signal.SIGCONT)
     wait_in_sync(primary, replica)

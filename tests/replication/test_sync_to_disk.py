@@ -2,7 +2,6 @@
 
 import os
 import resource
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ import redis
 from differential.server import start_program
 from replication.servers import Peer, StartPeer, fill, run_writes, wait_in_sync
 from support.machine_memory import RESERVE_MIB, MachineMemory
+from support.processes import suspended
 from support.retries import NO_RETRY
 from support.value_sizes import changing_size
 from support.waiting import wait_until
@@ -219,13 +219,10 @@ def test_replica_is_promoted_with_the_whole_snapshot_if_its_primary_dies_during_
         # A replica that exceeds its output limit needs a full sync.
         primary.config_set("client-output-buffer-limit", "replica 1mb 0 0")
         replica_pid = replica.info("server")["process_id"]
-        os.kill(replica_pid, signal.SIGSTOP)
-        try:
+        with suspended(replica_pid, must_survive=True):
             write_keys(primary, "new", 3_000)
             while primary.info("replication")["connected_slaves"]:
                 write_keys(primary, "new", 3_000)
-        finally:
-            os.kill(replica_pid, signal.SIGCONT)
         wait_until(lambda: replica.info("persistence")["loading"] == 1, "the snapshot's load")
         cluster.kill(nodes["primary"].port)
         wait_until(lambda: replica.info("replication")["role"] == "master", "the promotion")

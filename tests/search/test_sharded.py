@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import redis
 from differential.wire import Wire, encode
-from proxy.clusters import HOST, ProxiedCluster, suspended
+from proxy.clusters import HOST, ProxiedCluster
 from redis.commands.search.aggregation import AggregateRequest
 from redis.commands.search.field import NumericField
 from redis.commands.search.query import Query
@@ -23,6 +23,7 @@ from search.sharded import (
     search_cluster,
     vector,
 )
+from support.processes import suspended
 from support.threads import run_concurrently
 from support.waiting import wait_until
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 import redis
 from differential.wire import Wire
-from proxy.clusters import ProxiedCluster, connect, kill_process, suspended
+from proxy.clusters import ProxiedCluster, connect
 from proxy.load import Workload, running_workloads
 from search.sharded import (
     DOCUMENT_COUNT,
@@ -20,6 +20,7 @@ from search.sharded import (
     searches,
     vector,
 )
+from support.processes import kill_process, suspended
 from support.waiting import wait_until
 
 from pycluster.supervisor.errors import SupervisorError

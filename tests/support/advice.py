@@ -42,6 +42,11 @@ def wait_until_resolved(cli: CommandLine, problem: str, *, source: str = "doctor
     wait_for_report(cli, source, lambda output: problem not in output)
 
 
+def wait_for_clean_report(cli: CommandLine) -> None:
+    """Wait until `doctor` finds no problem."""
+    wait_for_report(cli, "doctor", lambda output: output.startswith("no problems found"))
+
+
 def wait_for_report(cli: CommandLine, source: str, is_expected: Callable[[str], bool]) -> str:
     """Run the command `source` until its output is as expected, and return that output."""
     deadline_s = time.monotonic() + WAIT_TIMEOUT_S

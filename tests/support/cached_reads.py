@@ -1,12 +1,11 @@
 """Helpers for tests of cached functions that depend on a followed table."""
 
 import contextlib
-import os
-import signal
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
+from support import processes
 from support.waiting import wait_until
 
 from pycluster.client.patterns.freshness import checks
@@ -49,9 +48,5 @@ class CountedReads:
 @contextlib.contextmanager
 def suspended(follower_pid: int) -> Iterator[None]:
     """Suspend the follower, so that only the client's hooks can reveal a write. Call `sync` first."""
-    os.kill(follower_pid, signal.SIGSTOP)
-    try:
-        with mock.patch.object(checks, "BARRIER_TIMEOUT_MS", 5):
-            yield
-    finally:
-        os.kill(follower_pid, signal.SIGCONT)
+    with processes.suspended(follower_pid), mock.patch.object(checks, "BARRIER_TIMEOUT_MS", 5):
+        yield

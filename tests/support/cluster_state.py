@@ -1,13 +1,12 @@
 """Observes a running cluster on one host without depending on how promptly its processes are scheduled."""
 
-import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from support.processes import suspended
 from support.waiting import attempts_until_timeout, wait_until
 
-from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -52,18 +51,5 @@ def suspended_cluster(path: Path) -> Iterator[None]:
     with ExitStack() as stack:
         # Each process is suspended before, and resumed after, the processes that it would kill for hanging.
         for process in (adoption.running_supervisor(directory), adoption.running_bus(directory), *nodes):
-            assert process is not None
-            stack.callback(process.send_signal, signal.SIGCONT)
-            _suspend(process)
+            stack.enter_context(suspended(process))
         yield
-
-
-def _suspend(process: ProcessIdentity) -> None:
-    """Send SIGSTOP and wait for every thread, because a thread in a disk operation finishes it first."""
-
-    def has_stopped() -> bool:
-        threads = Path(f"/proc/{process.pid}/task").glob("*/status")
-        return all("\nState:\tT" in thread.read_text() for thread in threads)
-
-    assert process.send_signal(signal.SIGSTOP)
-    wait_until(has_stopped, f"the suspension of process {process.pid}")

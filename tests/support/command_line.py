@@ -4,14 +4,14 @@ import json
 import os
 import re
 import shlex
-import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 import attrs
 from support.forked_commands import run_command
+from support.processes import kill_process, live_process
 from support.waiting import attempts_until_timeout
 
 from pycluster.chaos.boot import record_holder
@@ -19,7 +19,6 @@ from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.report.report import SILENT
-from pycluster.supervisor.processes.process import wait_for_exit
 
 # Longer than any command's own timeout.
 COMMAND_TIMEOUT_S = 150
@@ -33,11 +32,18 @@ class CommandLine:
     """The CLI, bound to one cluster directory.
 
     `command_prefix` is a command prefix, such as `nsenter`, that sets up the environment in which commands
-    run.
+    run. As a context manager, it stops the cluster on exit.
     """
 
     path: Path
     command_prefix: tuple[str, ...] = ()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        if self.directory.config_file.exists():
+            self.run("down")
 
     def run(self, *args: str, timeout_s: int = COMMAND_TIMEOUT_S) -> subprocess.CompletedProcess[str]:
         """Run `pycluster COMMAND --dir PATH ...` and wait for it to exit."""
@@ -121,16 +127,26 @@ class CommandLine:
 
     def kill_supervisor(self) -> None:
         """Kill the supervisor with SIGKILL and leave all other processes running."""
-        supervisor = self.supervisor
-        assert supervisor.send_signal(signal.SIGKILL)
-        assert wait_for_exit([supervisor], timeout_ms=1_000 * COMMAND_TIMEOUT_S) == []
+        kill_process(self.supervisor)
 
     @property
     def supervisor(self) -> ProcessIdentity:
         """The running supervisor process."""
-        identity = record_holder(self.directory.supervisor_lock_path)
-        assert identity is not None
-        return identity
+        return live_process(record_holder(self.directory.supervisor_lock_path))
+
+    @property
+    def bus(self) -> ProcessIdentity:
+        """The running bus process."""
+        return live_process(record_holder(self.directory.bus_pid_file))
+
+    @property
+    def proxy(self) -> ProcessIdentity:
+        """The running proxy process."""
+        return live_process(record_holder(self.directory.proxy_pid_file))
+
+    def node_process(self, index: int) -> ProcessIdentity:
+        """Return the running process of the node at an index of `config.nodes`."""
+        return live_process(record_holder(self.directory.node_record_file(self.config.nodes[index])))
 
 
 def pycluster() -> list[str]:

@@ -21,6 +21,7 @@ from django.http import HttpResponse
 from django.test.utils import override_settings
 from django.urls import path
 from support.forks import FORKS, run_in_child
+from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
@@ -301,15 +302,12 @@ def test_hung_node_delays_neither_copies_nor_invalidations_of_other_shards():
         connected.set_many({hung: 1, healthy: 1})
         for cache, key in (connected, hung), (connected, healthy), (connecting, healthy):
             warm(cache, key)
-        os.kill(pid, signal.SIGSTOP)
-        try:
+        with suspended(pid, must_survive=True):
             for cache in caches:
                 cache.near_cache.record_read(f":1:{hung}", b"1")
             for value, cache in enumerate(caches * 2, start=2):
                 other.set(f":1:{healthy}", value)
                 wait_until(partial(is_copied, cache, value), "a copy of the new value")
-        finally:
-            os.kill(pid, signal.SIGCONT)
 
 
 def test_copy_of_a_hung_primary_expires_at_the_bound_and_async_callers_get_copies_after_the_failover():

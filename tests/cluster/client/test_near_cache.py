@@ -1,12 +1,12 @@
 """Near caches against real servers: invalidation, and bounded staleness if a server stops responding."""
 
-import signal
 import threading
 
 import anyio
 import pytest
 from client_servers.valkey import StandaloneValkey, ValkeyCluster
 from support.forks import FORKS, child_running
+from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, key_slot
@@ -177,11 +177,8 @@ def test_entries_from_a_hung_server_expire_after_the_staleness_bound() -> None:
     ):
         cluster.set("a", 1)
         assert near.get("a") == b"1"
-        valkey.server.process.send_signal(signal.SIGSTOP)
-        try:
+        with suspended(valkey.server.process.pid):
             wait_until(lambda: near.lookup("a") is MISSING, "the near-cache entry to expire")
-        finally:
-            valkey.server.process.send_signal(signal.SIGCONT)
         valkey.restart()
         cluster.set("a", 2)
         wait_until(lambda: near.get("a") == b"2" and near.lookup("a") == b"2", "a new connection")

@@ -13,7 +13,8 @@ from pathlib import Path
 import redis
 from packages.plain_port import PlainPort
 from packages.search.scenario import KILL_REQUEST
-from proxy.clusters import kill_process, proxied_cluster
+from proxy.clusters import proxied_cluster
+from support.processes import kill_process
 
 SCENARIOS = (
     "redisvl_indexes",
