@@ -12,6 +12,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from support.accelerator import implementation  # noqa: F401
+from support.certificates import Authority
 from support.ports import use_worker_port_range
 from support.tiers import DEFAULT_SEED, RUN_ALL, SEED
 
@@ -83,6 +84,12 @@ def pytest_collection_finish() -> None:
     gc.collect()
     gc.freeze()
     gc.enable()
+
+
+@pytest.fixture(scope="module")
+def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    """A certificate authority that a module's tests share."""
+    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
 
 
 @pytest.fixture(autouse=True)

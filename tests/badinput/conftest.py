@@ -28,17 +28,15 @@ def start_valkey(tmp_path: Path) -> Iterator[StartServer]:
 @pytest.fixture(scope="module")
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A pycluster node shared by a module's tests, which must leave its state unchanged."""
-    server = start_subject(tmp_path_factory.mktemp("subject"))
-    yield server
-    server.stop()
+    with start_subject(tmp_path_factory.mktemp("subject")) as server:
+        yield server
 
 
 @pytest.fixture(scope="module")
 def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A Valkey server shared by a module's tests, which must leave its state unchanged."""
-    server = start_oracle(tmp_path_factory.mktemp("oracle"))
-    yield server
-    server.stop()
+    with start_oracle(tmp_path_factory.mktemp("oracle")) as server:
+        yield server
 
 
 @pytest.fixture

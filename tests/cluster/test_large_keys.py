@@ -85,12 +85,11 @@ def limit_args(limits: dict[str, str]) -> list[str]:
 @contextmanager
 def standalone(folder: Path, **options: str) -> Iterator[Any]:
     folder.mkdir(exist_ok=True)
-    node = start_subject(folder, dir=str(folder), **options)
-    try:
-        with Cluster("127.0.0.1", node.port, timeout_s=120) as client:
-            yield client
-    finally:
-        node.stop()
+    with (
+        start_subject(folder, dir=str(folder), **options) as node,
+        Cluster("127.0.0.1", node.port, timeout_s=120) as client,
+    ):
+        yield client
 
 
 def replicate(replica: Any, primary: Any) -> None:

@@ -23,12 +23,8 @@ SMALL_KEY_COUNT = 300
 @contextmanager
 def standalone(folder: Path, **options: str) -> Iterator[Any]:
     folder.mkdir(exist_ok=True)
-    node = start_subject(folder, dir=str(folder), **options)
-    try:
-        with redis.Redis(port=node.port) as client:
-            yield client
-    finally:
-        node.stop()
+    with start_subject(folder, dir=str(folder), **options) as node, redis.Redis(port=node.port) as client:
+        yield client
 
 
 def fill(node: Any, policy: str, kind: str = "hash", block_count: int = 12) -> None:

@@ -33,10 +33,8 @@ def target(cluster: LocalCluster) -> Iterator[Cluster[bytes]]:
 
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[Cluster[bytes]]:
-    node = start_subject(tmp_path)
-    with Cluster("127.0.0.1", node.port) as client:
+    with start_subject(tmp_path) as node, Cluster("127.0.0.1", node.port) as client:
         yield client
-    node.stop()
 
 
 @pytest.fixture

@@ -166,13 +166,10 @@ def test_info_call_and_backup_work(port: int, tmp_path: Path) -> None:
 
 
 def test_import_copies_a_standalone_server(port: int, tmp_path: Path) -> None:
-    source = start_redis(tmp_path / "source")
-    try:
+    with start_redis(tmp_path / "source") as source:
         for number in range(100):
             call(source.port, "SET", f"imported:{number}", number)
         manage("import", port, "--cluster-from", f"127.0.0.1:{source.port}", "--cluster-copy")
-    finally:
-        source.stop()
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
         assert [client.get(f"imported:{number}") for number in range(100)] == [b"%d" % n for n in range(100)]
 

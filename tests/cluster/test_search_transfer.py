@@ -36,9 +36,8 @@ def cluster() -> Iterator[LocalCluster]:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    node = start_subject(tmp_path_factory.mktemp("source"))
-    yield node
-    node.stop()
+    with start_subject(tmp_path_factory.mktemp("source")) as node:
+        yield node
 
 
 def connect_empty(url: str) -> Iterator[Cluster[bytes]]:

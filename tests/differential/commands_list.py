@@ -6,6 +6,7 @@ from differential.values import (
     Commands,
     any_integers,
     command,
+    counted_keys,
     keys,
     keyword,
     options,
@@ -32,18 +33,6 @@ int32_indexes = indexes.filter(lambda index: len(index) < 10 or not index.lstrip
 counts = st.sampled_from([b"0", b"1", b"2", b"3", b"10", b"100"]) | any_integers
 ends = st.sampled_from([b"LEFT", b"RIGHT", b"left", b"Right", b"LEFT", b"RIGHT", b"up", b""])
 
-
-@st.composite
-def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
-    """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
-    drawn = draw(st.lists(keys, min_size=1, max_size=3))
-    number = draw(
-        st.sampled_from([b"%d" % len(drawn)] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])
-    )
-    return (number, *drawn)
-
-
-counted_keys: Commands = _counted_keys()
 
 COMMANDS: Mapping[str, Commands] = {
     "LPUSH": command(b"LPUSH", keys, pushed),

@@ -7,6 +7,7 @@ from differential.values import (
     any_floats,
     any_integers,
     command,
+    counted_keys,
     globs,
     keys,
     keyword,
@@ -72,18 +73,6 @@ lex_pairs: Commands = st.lists(lex_members, min_size=1, max_size=6).map(
 )
 
 
-@st.composite
-def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
-    """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
-    drawn = draw(st.lists(keys, min_size=1, max_size=3))
-    correct_count = b"%d" % len(drawn)
-    return (
-        draw(st.sampled_from([correct_count] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])),
-        *drawn,
-    )
-
-
-counted_keys: Commands = _counted_keys()
 aggregation: Commands = options(
     command(keyword(b"WEIGHTS"), some(scores, max_size=3)),
     command(keyword(b"AGGREGATE"), st.sampled_from([b"SUM", b"MIN", b"MAX", b"max", b"junk"])),

@@ -14,17 +14,15 @@ from support.redis88 import redis_88_program
 @pytest.fixture(scope="package")
 def oracle(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """The reference server, Valkey 9.1."""
-    server = start_oracle(tmp_path_factory.mktemp("oracle"))
-    yield server
-    server.stop()
+    with start_oracle(tmp_path_factory.mktemp("oracle")) as server:
+        yield server
 
 
 @pytest.fixture(scope="package")
 def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """Redis 8.8, the reference for features that Valkey lacks. Skips the test if it is not installed."""
-    server = start_redis(tmp_path_factory.mktemp("redis-8.8"), redis_88_program())
-    yield server
-    server.stop()
+    with start_redis(tmp_path_factory.mktemp("redis-8.8"), redis_88_program()) as server:
+        yield server
 
 
 @pytest.fixture(scope="package")
@@ -34,9 +32,8 @@ def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
         with running_redis_port() as port:
             yield port
         return
-    server = start_subject(tmp_path_factory.mktemp("subject"))
-    yield server
-    server.stop()
+    with start_subject(tmp_path_factory.mktemp("subject")) as server:
+        yield server
 
 
 @pytest.fixture(scope="package")

@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeAlias
+from typing import Self, TypeAlias
 
 import attrs
 from differential.wire import Wire, WireError
@@ -63,12 +63,18 @@ def subject_command(port: int, options: Mapping[str, str] | None = None) -> list
 
 @attrs.define
 class Server:
-    """A running server process."""
+    """A running server process. As a context manager, it stops the process on exit."""
 
     name: str
     port: int
     process: Process
     log: Path
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.stop()
 
     @property
     def pid(self) -> int:

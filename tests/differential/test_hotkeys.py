@@ -44,9 +44,8 @@ def exchange(server: Server, commands: list[Argv], resp: int) -> list[Frame]:
 @pytest.fixture(scope="module")
 def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A Redis that never had a replica, because Redis also counts the bytes that it writes for replicas."""
-    server = start_redis(tmp_path_factory.mktemp("redis"), redis_88_program())
-    yield server
-    server.stop()
+    with start_redis(tmp_path_factory.mktemp("redis"), redis_88_program()) as server:
+        yield server
 
 
 @pytest.fixture
@@ -115,9 +114,8 @@ def without_times(reply: Frame) -> list[object]:
 @pytest.fixture
 def new_node(tmp_path: Path) -> Iterator[Server]:
     """A node without access rates from earlier tests, which FLUSHALL would not reset."""
-    server = start_subject(tmp_path)
-    yield server
-    server.stop()
+    with start_subject(tmp_path) as server:
+        yield server
 
 
 def test_hotkeys_top_reports_hottest_and_biggest_keys_without_a_session(new_node: Server) -> None:

@@ -31,9 +31,8 @@ def kvrocks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     if (program := shutil.which("kvrocks")) is None:
         pytest.skip("kvrocks is not on the PATH; conda-forge has a package")
     folder = tmp_path_factory.mktemp("kvrocks")
-    server = start_program("Kvrocks", folder, [program, "--bind", "127.0.0.1", "--dir", str(folder)])
-    yield server
-    server.stop()
+    with start_program("Kvrocks", folder, [program, "--bind", "127.0.0.1", "--dir", str(folder)]) as server:
+        yield server
 
 
 def _decode(frame: Frame) -> Any:

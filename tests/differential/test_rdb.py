@@ -171,30 +171,29 @@ def reloaded(filled: Server, tmp_path: Path) -> Iterator[Server]:
     folder = tmp_path / "reloaded"
     folder.mkdir()
     shutil.copy(tmp_path / "dump.rdb", folder)
-    server = start_oracle(folder, enable_debug_command="yes")
-    yield server
-    server.stop()
+    with start_oracle(folder, enable_debug_command="yes") as server:
+        yield server
 
 
 def test_rdb_file_is_loaded_at_startup(reloaded: Server, tmp_path: Path) -> None:
-    subject = start_subject(tmp_path, enable_debug_command="yes")
-    try:
-        with reloaded.connect() as theirs, subject.connect() as ours:
-            # The server has replied to PING, so it has finished loading.
-            info = ours.call(b"INFO", b"persistence").text
-            assert b"loading:0" in info
-            assert b"rdb_last_load_keys_expired:0" in info
-            _check_same(theirs, ours)
-            for wire in (ours, theirs):
-                assert wire.call(b"SELECT", b"0").raw == b"+OK\r\n"
-            for query in (
-                (b"DEBUG", b"DIGEST"),
-                (b"HPEXPIRETIME", b"hash with times", b"FIELDS", b"2", b"a", b"b"),
-                (b"XINFO", b"STREAM", b"stream", b"FULL", b"COUNT", b"0"),
-            ):
-                assert without_redis_8_fields(ours.call(*query)).raw == theirs.call(*query).raw
-    finally:
-        subject.stop()
+    with (
+        start_subject(tmp_path, enable_debug_command="yes") as subject,
+        reloaded.connect() as theirs,
+        subject.connect() as ours,
+    ):
+        # The server has replied to PING, so it has finished loading.
+        info = ours.call(b"INFO", b"persistence").text
+        assert b"loading:0" in info
+        assert b"rdb_last_load_keys_expired:0" in info
+        _check_same(theirs, ours)
+        for wire in (ours, theirs):
+            assert wire.call(b"SELECT", b"0").raw == b"+OK\r\n"
+        for query in (
+            (b"DEBUG", b"DIGEST"),
+            (b"HPEXPIRETIME", b"hash with times", b"FIELDS", b"2", b"a", b"b"),
+            (b"XINFO", b"STREAM", b"stream", b"FULL", b"COUNT", b"0"),
+        ):
+            assert without_redis_8_fields(ours.call(*query)).raw == theirs.call(*query).raw
 
 
 def test_dump_payloads_are_restored_and_corrupt_ones_rejected(

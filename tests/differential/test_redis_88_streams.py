@@ -376,16 +376,13 @@ NOT_REPLICATED = re.compile("MINID ~|^XREADGROUP .* 0$|^CONFIG SET|^XIDMPRECORD 
 def follower(redis_88: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A pycluster node that replicates from Redis 8.8."""
     folder = tmp_path_factory.mktemp("follower")
-    server = start_subject(folder, replicaof=f"127.0.0.1 {redis_88.port}")
-    try:
+    with start_subject(folder, replicaof=f"127.0.0.1 {redis_88.port}") as server:
         with server.connect() as wire:
             wait_until(
                 lambda: b"master_link_status:up" in wire.call(b"INFO", b"replication").text,
                 "the replication link to come up",
             )
         yield server
-    finally:
-        server.stop()
 
 
 @pytest.mark.parametrize("name", CONVERSATIONS)

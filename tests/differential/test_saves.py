@@ -93,9 +93,8 @@ def contents(wire: Wire, db: int) -> dict[bytes, tuple[object, ...]]:
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Server]:
     """A node whose working directory is ``tmp_path``."""
-    server = start_subject(tmp_path, enable_debug_command="yes")
-    yield server
-    server.stop()
+    with start_subject(tmp_path, enable_debug_command="yes") as server:
+        yield server
 
 
 @pytest.mark.parametrize(
@@ -140,13 +139,9 @@ def test_valkey_loads_saved_hash_field_expiry(node: Server, tmp_path: Path) -> N
     folder = tmp_path / "valkey"
     folder.mkdir()
     shutil.copy(tmp_path / "dump.rdb", folder)
-    reader = start_oracle(folder)
-    try:
-        with reader.connect() as wire:
-            expiries = wire.call(b"HPEXPIRETIME", b"hash", b"FIELDS", b"2", b"a", b"b")
-            assert expiries.raw == b"*2\r\n:%s\r\n:-1\r\n" % FAR_MS
-    finally:
-        reader.stop()
+    with start_oracle(folder) as reader, reader.connect() as wire:
+        expiries = wire.call(b"HPEXPIRETIME", b"hash", b"FIELDS", b"2", b"a", b"b")
+        assert expiries.raw == b"*2\r\n:%s\r\n:-1\r\n" % FAR_MS
 
 
 def test_crash_during_save_keeps_previous_rdb_file(tmp_path: Path) -> None:
@@ -165,31 +160,27 @@ def test_crash_during_save_keeps_previous_rdb_file(tmp_path: Path) -> None:
         server.process.wait()
     assert dump.read_bytes() == old
     assert temporary.exists()
-    restarted = start_subject(tmp_path)
-    try:
+    with start_subject(tmp_path):
         assert not temporary.exists()
-    finally:
-        restarted.stop()
 
 
 def test_full_disk_rejects_writes_until_save_succeeds(tmp_path: Path) -> None:
-    server = start_subject(tmp_path, save="1000 1000", enable_debug_command="yes")
-    try:
-        with server.connect() as wire:
-            wire.call(b"DEBUG", b"POPULATE", b"20000", b"key", b"500")
-            wire.call(b"CONFIG", b"SET", b"rdbcompression", b"no")
-            # Simulate a full disk with a file size limit, which needs no separate file system.
-            resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (1 << 20, resource.RLIM_INFINITY))
-            assert wire.call(b"SAVE").raw == b"-ERR\r\n"
-            assert wire.call(b"SET", b"new", b"value").raw.startswith(b"-MISCONF ")
-            assert wire.call(b"GET", b"new").is_null
-            # The writer thread deletes the incomplete file asynchronously.
-            wait_until(lambda: not list(tmp_path.glob("*.rdb")), "the incomplete file to be deleted")
-            resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
-            assert wire.call(b"SAVE").raw == b"+OK\r\n"
-            assert wire.call(b"SET", b"new", b"value").raw == b"+OK\r\n"
-    finally:
-        server.stop()
+    with (
+        start_subject(tmp_path, save="1000 1000", enable_debug_command="yes") as server,
+        server.connect() as wire,
+    ):
+        wire.call(b"DEBUG", b"POPULATE", b"20000", b"key", b"500")
+        wire.call(b"CONFIG", b"SET", b"rdbcompression", b"no")
+        # Simulate a full disk with a file size limit, which needs no separate file system.
+        resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (1 << 20, resource.RLIM_INFINITY))
+        assert wire.call(b"SAVE").raw == b"-ERR\r\n"
+        assert wire.call(b"SET", b"new", b"value").raw.startswith(b"-MISCONF ")
+        assert wire.call(b"GET", b"new").is_null
+        # The writer thread deletes the incomplete file asynchronously.
+        wait_until(lambda: not list(tmp_path.glob("*.rdb")), "the incomplete file to be deleted")
+        resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+        assert wire.call(b"SAVE").raw == b"+OK\r\n"
+        assert wire.call(b"SET", b"new", b"value").raw == b"+OK\r\n"
 
 
 def test_shutdown_saves_if_save_points_are_configured(tmp_path: Path) -> None:

@@ -285,3 +285,16 @@ def _is_short_ttl(argument: bytes) -> bool:
         return 0 < int(argument) < int(RELATIVE_TIMES[0])
     except ValueError:
         return False
+
+
+@st.composite
+def _counted_keys(draw: st.DrawFn) -> tuple[bytes, ...]:
+    """Generate ``numkeys`` followed by keys. The count is sometimes wrong."""
+    drawn = draw(st.lists(keys, min_size=1, max_size=3))
+    number = draw(
+        st.sampled_from([b"%d" % len(drawn)] * 8 + [b"0", b"-1", b"4", b"abc", b"9223372036854775807"])
+    )
+    return (number, *drawn)
+
+
+counted_keys: Commands = _counted_keys()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from hosts.checklist import Setup
 from hosts.logs import log_excerpt
-from hosts.machines import Host, wait_for_replicas
+from hosts.machines import Host, lan_or_skip, wait_for_replicas
 from hosts.runbook import PORTS_AND_CACHE, Runbook
 
 from pycluster.chaos.namespaces import Lan
@@ -27,11 +27,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 @pytest.fixture(scope="session")
 def lan() -> Iterator[Lan]:
     """Five machines: four for hosts, and the last for clients."""
-    try:
-        network = Lan(5)
-    except OSError as exc:
-        pytest.skip(f"network namespaces are not permitted here ({exc})")
-    with network:
+    with lan_or_skip(5) as network:
         yield network
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import attrs
+import pytest
 import redis
 from hosts.checklist import Setup, client_context, connection_class
 from support.command_line import CommandLine, pycluster
@@ -20,7 +21,7 @@ from support.retries import NO_RETRY
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos import hosts as chaos_hosts
-from pycluster.chaos.namespaces import Machine, routing_rules
+from pycluster.chaos.namespaces import Lan, Machine, routing_rules
 from pycluster.cluster.map.placement_changes import is_placement_pending
 
 PORT, BUS_PORT = chaos_hosts.PORT, chaos_hosts.BUS_PORT
@@ -161,6 +162,14 @@ class Host(chaos_hosts.Host):
                 # The key belongs to another node, or this node is restarting.
                 errors.append(str(exc))
         return None, "; ".join(errors)
+
+
+def lan_or_skip(count: int) -> Lan:
+    """Return a network of `count` machines, or skip the test if this process may not create one."""
+    try:
+        return Lan(count)
+    except OSError as exc:
+        pytest.skip(f"network namespaces are not permitted here ({exc})")
 
 
 @contextmanager

@@ -19,7 +19,7 @@ import pytest
 import redis
 from hosts.checklist import APPLICATION_LOGIN, PASSWORD
 from hosts.diagnosis import METRICS_PORT, DiagnosedCluster
-from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, primary_host
+from hosts.machines import BUS_PORT, PORT, Host, blocked_replication, lan_or_skip, primary_host
 from hosts.runbook import CACHE_PORT, REDIS_PORT
 from support.advice import follow_advice, wait_for_report
 from support.command_line import CommandLine
@@ -29,7 +29,7 @@ from support.waiting import wait_until
 
 from pycluster.chaos.disks import fill_disk, mounted_tmpfs
 from pycluster.chaos.hosts import power_cut
-from pycluster.chaos.namespaces import Lan, run_ip_commands
+from pycluster.chaos.namespaces import run_ip_commands
 from pycluster.supervisor.processes.process import kill_all
 
 SILENT, FIREWALL, RECOVER = "not responding", "firewall", "recover --lost"
@@ -39,10 +39,7 @@ pytestmark = pytest.mark.timeout(600)
 
 def run_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiagnosedCluster]:
     with ExitStack() as stack:
-        try:
-            lan = stack.enter_context(Lan(4))
-        except OSError as exc:
-            pytest.skip(f"network namespaces are not permitted here ({exc})")
+        lan = stack.enter_context(lan_or_skip(4))
         cluster = DiagnosedCluster(lan, tmp_path_factory.mktemp("causes"))
         stack.enter_context(mounted_tmpfs(cluster.faulty.folder, 128 << 20))
         for machine in lan.machines:

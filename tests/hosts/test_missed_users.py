@@ -140,9 +140,7 @@ def test_busy_node_deletes_its_own_user_after_missing_dropped_tombstones(
         busy.send("EVAL_RO 'while true do end' 0")
         wait_until(lambda: admin.execute("PING").startswith("-BUSY"), "the script to block the node")
         # Otherwise TCP would still deliver the versions that have the tombstone.
-        bus = second.process(second.directory.bus_pid_file)
-        assert bus is not None
-        assert bus.send_signal(signal.SIGKILL)
+        assert second.cli.bus.send_signal(signal.SIGKILL)
     wait_until(lambda: HORIZON_ENTRY in second.directory.config_file.read_text(), "the host to catch up")
     assert admin.execute("SCRIPT KILL") == "+OK"
     wait_until(lambda: not Session(second, "eve e").is_authenticated, "the user to be deleted")

@@ -10,7 +10,6 @@ from hosts.checklist import Setup
 from hosts.machines import (
     BUS_PORT,
     Host,
-    power_cut,
     running_witness,
     wait_for_placement,
     wait_for_replicas,
@@ -21,6 +20,7 @@ from support.advice import advised_commands, follow_advice, wait_for_report, wai
 from support.shell_blocks import guide_commands
 from support.waiting import wait_until
 
+from pycluster.chaos.hosts import power_cut
 from pycluster.chaos.namespaces import Lan, run_ip_commands
 
 pytestmark = pytest.mark.timeout(RUNBOOK_TIMEOUT_S)

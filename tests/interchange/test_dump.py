@@ -51,33 +51,31 @@ class Target:
 @pytest.fixture(scope="module")
 def subject(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A pycluster node with DEBUG enabled."""
-    server = start_subject(tmp_path_factory.mktemp("subject"), enable_debug_command="yes")
-    yield server
-    server.stop()
+    with start_subject(tmp_path_factory.mktemp("subject"), enable_debug_command="yes") as server:
+        yield server
 
 
 @pytest.fixture(scope="module")
 def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     """Valkey 9.1 with DEBUG enabled."""
-    server = start_oracle(tmp_path_factory.mktemp("valkey"), enable_debug_command="yes")
-    yield Target(server, {}, has_field_expiry=True)
-    server.stop()
+    with start_oracle(tmp_path_factory.mktemp("valkey"), enable_debug_command="yes") as server:
+        yield Target(server, {}, has_field_expiry=True)
 
 
 @pytest.fixture(scope="module")
 def redis(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     """The system's Redis, 7.0 or later, with DEBUG enabled."""
-    server = start_redis(tmp_path_factory.mktemp("redis"), enable_debug_command="yes")
-    yield Target(server, REDIS_7_ENCODINGS, has_field_expiry=False)
-    server.stop()
+    with start_redis(tmp_path_factory.mktemp("redis"), enable_debug_command="yes") as server:
+        yield Target(server, REDIS_7_ENCODINGS, has_field_expiry=False)
 
 
 @pytest.fixture(scope="module")
 def redis_88(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     """Redis 8.8 with DEBUG enabled."""
-    server = start_redis(tmp_path_factory.mktemp("redis-8.8"), redis_88_program(), enable_debug_command="yes")
-    yield Target(server, REDIS_8_ENCODINGS, has_field_expiry=True)
-    server.stop()
+    with start_redis(
+        tmp_path_factory.mktemp("redis-8.8"), redis_88_program(), enable_debug_command="yes"
+    ) as server:
+        yield Target(server, REDIS_8_ENCODINGS, has_field_expiry=True)
 
 
 @pytest.fixture(params=["valkey", *(["redis"] if shutil.which("redis-server") else []), "redis_88"])

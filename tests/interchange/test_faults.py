@@ -149,8 +149,7 @@ def test_save_on_full_disk_rejects_writes_until_automatic_retry_succeeds(
     tmp_path: Path, small_disk: Path
 ) -> None:
     options = {"dir": str(small_disk), "enable_debug_command": "yes"}
-    server = start_subject(tmp_path, save="1 1", **options)
-    try:
+    with start_subject(tmp_path, save="1 1", **options) as server:
         with server.connect() as wire:
             fill(wire)
             wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "err", "the background save to fail")
@@ -161,8 +160,6 @@ def test_save_on_full_disk_rejects_writes_until_automatic_retry_succeeds(
             wait_until(lambda: info(wire, "rdb_last_bgsave_status") == "ok", "the next save to succeed")
             assert wire.call(b"DEL", b"nosuchkey").raw == b":0\r\n"
         assert_survives_crash(held, server, lambda: start_subject(tmp_path, **options))
-    finally:
-        server.stop()
 
 
 @pytest.mark.parametrize("has_space", [False, True])

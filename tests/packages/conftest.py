@@ -19,9 +19,8 @@ SERVERS = ["alone"] if SUBJECT_VARIABLE in os.environ else ["alone", "plain port
 
 @pytest.fixture(scope="package")
 def standalone_node(tmp_path_factory):
-    node = start_subject(tmp_path_factory.mktemp("packages"))
-    yield node
-    node.stop()
+    with start_subject(tmp_path_factory.mktemp("packages")) as node:
+        yield node
 
 
 @pytest.fixture(scope="package")

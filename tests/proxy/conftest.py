@@ -22,9 +22,8 @@ def forked_supervisors() -> Iterator[None]:
 @pytest.fixture(scope="module")
 def valkey(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A standalone Valkey, the reference for the Redis protocol."""
-    server = start_oracle(tmp_path_factory.mktemp("oracle"))
-    yield server
-    server.stop()
+    with start_oracle(tmp_path_factory.mktemp("oracle")) as server:
+        yield server
 
 
 @pytest.fixture(scope="module")

@@ -82,11 +82,6 @@ CONVERSATIONS = {
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
-
-
-@pytest.fixture(scope="module")
 def cluster(authority: Authority) -> Iterator[ProxiedCluster]:
     """A cluster with a password, `USERS` and TLS. It also accepts plaintext from this host."""
     settings = {"requirepass": PASSWORD, "tls-auth-clients": "optional", "tls-auth-clients-user": "CN"}
@@ -109,13 +104,12 @@ def empty_protected_valkey(tmp_path: Path) -> Iterator[Server]:
 
 def run_protected_valkey(directory: Path) -> Iterator[Server]:
     """Run a Valkey with the cluster's password and users."""
-    server = start_oracle(directory)
-    with connect(server.port) as client:
-        for name, rules in USERS.items():
-            client.execute_command("ACL", "SETUSER", name, *rules)
-        client.config_set("requirepass", PASSWORD)
-    yield server
-    server.stop()
+    with start_oracle(directory) as server:
+        with connect(server.port) as client:
+            for name, rules in USERS.items():
+                client.execute_command("ACL", "SETUSER", name, *rules)
+            client.config_set("requirepass", PASSWORD)
+        yield server
 
 
 def logged_in(port: int, user: str, **options: Any) -> Any:

@@ -22,11 +22,6 @@ JOBS = 20_000
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
-
-
-@pytest.fixture(scope="module")
 def shared_cluster(authority: Authority) -> Iterator[ProxiedCluster]:
     settings = {"tls-auth-clients": "no", **authority.issue("server")}
     with proxied_cluster(nodes=2, workers=2, settings=settings) as running:

@@ -345,19 +345,13 @@ def test_save_and_migrate_work(port: int, valkey: Server) -> None:
 def test_valkey_replicates_from_the_port(port: int, tmp_path: Path) -> None:
     with connect(port) as client:
         client.set("before", "1")
-        replica = start_oracle(tmp_path)
-        try:
-            with connect(replica.port) as reader:
-                reader.replicaof(HOST, port)
-                wait_until(lambda: reader.info("replication")["master_link_status"] == "up", "the full sync")
-                client.incr("after")
-                wait_until(
-                    lambda: reader.mget("before", "after") == [b"1", b"1"], "the write to be replicated"
-                )
-                # The replica's acknowledgements travel in the other direction.
-                wait_until(lambda: client.wait(1, 100) == 1, "an acknowledgement")
-        finally:
-            replica.stop()
+        with start_oracle(tmp_path) as replica, connect(replica.port) as reader:
+            reader.replicaof(HOST, port)
+            wait_until(lambda: reader.info("replication")["master_link_status"] == "up", "the full sync")
+            client.incr("after")
+            wait_until(lambda: reader.mget("before", "after") == [b"1", b"1"], "the write to be replicated")
+            # The replica's acknowledgements travel in the other direction.
+            wait_until(lambda: client.wait(1, 100) == 1, "an acknowledgement")
 
 
 @pytest.mark.skipif(shutil.which("redis-cli") is None, reason="redis-cli is not installed")

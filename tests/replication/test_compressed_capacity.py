@@ -165,10 +165,9 @@ def test_large_allowance_ends(full: FullNode, tmp_path: Path, cause: str) -> Non
     options = {name.replace("_", "-"): value for name, value in OPTIONS.items()}
     options |= {"maxmemory": str(limit_bytes), "dir": str(tmp_path), "enable-debug-command": "yes"}
     args = [arg for name, value in options.items() for arg in (f"--{name}", value)]
-    server = start_program(
+    with start_program(
         "pycluster", tmp_path, machine.wrap([sys.executable, "-m", "pycluster", "node", *args])
-    )
-    try:
+    ) as server:
         node = Peer(server, redis.Redis(port=server.port, decode_responses=True), "ours", tmp_path, {})
         full.assert_fits(node)
         if cause == "higher limit":
@@ -178,8 +177,6 @@ def test_large_allowance_ends(full: FullNode, tmp_path: Path, cause: str) -> Non
             machine.set_available(RESERVE_MIB // 2)
             wait_until(lambda: node.client.info("stats")["evicted_keys"] > 0, "the excess to be evicted")
             assert node.client.info("memory")["value_compression_allowance_bytes"] <= limit_bytes // 32
-    finally:
-        server.stop()
 
 
 def test_placement_does_not_count_the_dictionary_as_data(start: StartPeer) -> None:

@@ -184,9 +184,8 @@ def machine(tmp_path: Path) -> MachineMemory:
 @pytest.fixture
 def unlimited_replica(tmp_path: Path, machine: MachineMemory) -> Iterator[Peer]:
     command = machine.wrap([sys.executable, "-m", "pycluster", "node", "--save", ""])
-    process = start_program("pycluster", tmp_path / "replica", command)
-    yield Peer(process, redis.Redis(port=process.port, decode_responses=True), "ours", tmp_path, {})
-    process.stop()
+    with start_program("pycluster", tmp_path / "replica", command) as process:
+        yield Peer(process, redis.Redis(port=process.port, decode_responses=True), "ours", tmp_path, {})
 
 
 def test_replica_without_disk_space_or_memory_keeps_its_data_and_retries(

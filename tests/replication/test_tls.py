@@ -11,11 +11,6 @@ from support.ports import free_port
 from support.waiting import wait_until
 
 
-@pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
-
-
 def tls_options(authority: Authority, name: str) -> dict[str, str]:
     """Return the options for a server with a separate TLS port that also uses TLS for outgoing links."""
     files = {setting.replace("-", "_"): path for setting, path in authority.issue(name).items()}

@@ -28,11 +28,6 @@ LEGACY = ("-provider", "legacy", "-provider", "default")
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
-
-
-@pytest.fixture(scope="module")
 def files(authority: Authority) -> dict[str, str]:
     return authority.issue("node")
 

@@ -19,11 +19,6 @@ URIS = "URI:spiffe://test/nobody,URI:spiffe://test/writer"
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
-
-
-@pytest.fixture(scope="module")
 def node(authority: Authority) -> Iterator[ServedEngine]:
     """A cluster node with two enabled users and one disabled user."""
     with ServedEngine("a", **authority.issue("node")) as served:

@@ -17,10 +17,11 @@ redis.register_function('version', function() return {at_load, redis.REDIS_VERSI
 
 @pytest.fixture
 def client(tmp_path: Path) -> Iterator[Any]:
-    server = start_subject(tmp_path)
-    with redis.Redis(port=server.port, decode_responses=True, protocol=3) as connected:
+    with (
+        start_subject(tmp_path) as server,
+        redis.Redis(port=server.port, decode_responses=True, protocol=3) as connected,
+    ):
         yield connected
-    server.stop()
 
 
 def test_redis_version_setting_applies_to_info_hello_and_scripts(client: Any) -> None:

@@ -26,11 +26,6 @@ HOST = "127.0.0.1"
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority.make(tmp_path_factory.mktemp("certificates") / "ca")
-
-
-@pytest.fixture(scope="module")
 def files(authority: Authority) -> dict[str, str]:
     """The certificate files, shared by the server and its clients."""
     return authority.issue("server")

@@ -202,17 +202,13 @@ def test_restored_filter_and_record_fail_open_on_a_server_without_filters_loaded
 
 
 def test_database_that_is_swapped_back_fails_open(tmp_path: Path) -> None:
-    node = start_subject(tmp_path)
-    try:
-        with Cluster("127.0.0.1", node.port) as client:
-            shop = Shop(client)
-            assert shop.guard.rebuild(list)
-            client.execute("SWAPDB", 0, 1)
-            shop.guard.add(1)
-            client.execute("SWAPDB", 0, 1)
-            assert shop.loads(1)
-    finally:
-        node.stop()
+    with start_subject(tmp_path) as node, Cluster("127.0.0.1", node.port) as client:
+        shop = Shop(client)
+        assert shop.guard.rebuild(list)
+        client.execute("SWAPDB", 0, 1)
+        shop.guard.add(1)
+        client.execute("SWAPDB", 0, 1)
+        assert shop.loads(1)
 
 
 def test_evicted_record_fails_open(shop: Shop) -> None:
