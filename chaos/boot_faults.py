@@ -62,6 +62,8 @@ def missing_address(host: Host) -> Iterator[None]:
 def wrong_clock(host: Host, *, offset_s: int) -> Iterator[Callable[[int], None]]:
     """Shift the wall clock of the host's new processes, and step it back after the block, as NTP would.
 
+    A preloaded library shifts the clock, so it affects only code that reads the clock through libc.
+
     Yields a function that changes the offset.
 
     Raises:

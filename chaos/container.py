@@ -1,4 +1,7 @@
-"""The service of the Compose file: `pycluster up` as PID 1, behind published ports."""
+"""The service of the Compose file: `pycluster up` as PID 1, behind published ports.
+
+Unlike in the image, it runs as root.
+"""
 
 import os
 import signal

@@ -1,4 +1,9 @@
-"""The replicated data in a snapshot, and the differences between the data of two nodes."""
+"""The replicated data in a snapshot, and the differences between the data of two nodes.
+
+It comprises keys, values, expiry times, field TTLs, consumer groups, memcached metadata, functions and index
+definitions. It omits the state that each node maintains itself: access statistics, consumers' idle times,
+index contents and the records of idempotency tokens.
+"""
 
 import enum
 from os.path import commonprefix

@@ -1,4 +1,7 @@
-"""A Redis port as the server under test."""
+"""A Redis port as the server under test.
+
+Two tests can fail there, because `MONITOR` and the ACL counters also see the cluster's own connections.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,4 +1,8 @@
-"""Runs the pycluster CLI as a user would."""
+"""Runs the pycluster CLI as a user would.
+
+A command is forked from a process that has imported its modules. Start a new interpreter only to test startup
+or exit. With `--all`, the fork server and `LocalCluster` also use new interpreters.
+"""
 
 import json
 import os
