@@ -16,9 +16,10 @@ import click
 import psutil
 import psycopg
 
-from pycluster.bench import dependencies, hook_overhead, results
+from pycluster.bench import results
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.metrics import Metric, absolute
+from pycluster.bench.follow import dependencies, hook_overhead
 from pycluster.chaos.postgres import PostgresError, PostgresServer
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Database

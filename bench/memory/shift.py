@@ -14,8 +14,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from memory_bench.contents import CONTENTS, Request, command_names, key_name, requests
-from memory_bench.servers import info, wait_until
+from pycluster.bench.memory.contents import CONTENTS, Request, command_names, key_name, requests
+from pycluster.bench.memory.servers import info, wait_until
 from pycluster.bench.servers import REPOSITORY_ROOT, ServerKind, running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 from pycluster.runtime.parsing.info import parse_info_fields

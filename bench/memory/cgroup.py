@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from memory_bench.servers import wait_until
+from pycluster.bench.memory.servers import wait_until
 from pycluster.supervisor.configuration.cgroups import memory_cgroup_directories
 
 

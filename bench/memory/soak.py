@@ -22,10 +22,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from memory_bench.cgroup import MemoryCgroup, memory_cgroup
-from memory_bench.machine import SLOW_READ
-from memory_bench.soak_load import Writer
 from pycluster.bench.errors import BenchError
+from pycluster.bench.memory.cgroup import MemoryCgroup, memory_cgroup
+from pycluster.bench.memory.machine import SLOW_READ
+from pycluster.bench.memory.soak_load import Writer
 from pycluster.bench.wire import Connection, encode, execute
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.changes.checks.ports import find_free_port_range

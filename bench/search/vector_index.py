@@ -7,8 +7,8 @@ from pathlib import Path
 import numpy as np
 import simsimd
 
-from vector_bench.embeddings import DIMENSIONS, Vectors
-from vector_bench.libraries import Crate, Hnswlib, Integers, K, Library, Usearch, running_crate
+from pycluster.bench.search.embeddings import DIMENSIONS, Vectors
+from pycluster.bench.search.libraries import Crate, Hnswlib, Integers, K, Library, Usearch, running_crate
 
 QUERY_COUNT = 1_000
 # The first rows of the array are the queries, which are never inserted.

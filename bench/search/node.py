@@ -10,9 +10,9 @@ import attrs
 
 from pycluster.bench.errors import BenchError
 from pycluster.bench.processes import cpu_ns
+from pycluster.bench.search.corpus import DIMENSIONS, Document, Vectors
 from pycluster.bench.servers import running_server, server_kind, wait_for
 from pycluster.bench.wire import Connection, encode
-from search_bench.corpus import DIMENSIONS, Document, Vectors
 
 Command: TypeAlias = tuple[str | bytes | int, ...]
 

@@ -17,7 +17,7 @@ from typing import Any
 
 import redis
 
-from memory_bench.servers import force_full_sync, info, wait_for_full_sync, write_random_keys
+from pycluster.bench.memory.servers import force_full_sync, info, wait_for_full_sync, write_random_keys
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.configuration.memory import cache_bytes
 

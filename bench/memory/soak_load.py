@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import hiredis
 
-from memory_bench.contents import CONTENTS, Request, requests
+from pycluster.bench.memory.contents import CONTENTS, Request, requests
 from pycluster.bench.wire import Connection, encode
 
 KINDS = (

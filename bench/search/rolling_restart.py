@@ -10,10 +10,10 @@ from pathlib import Path
 import attrs
 
 from pycluster.bench.errors import BenchError
+from pycluster.bench.search.node import Command
 from pycluster.bench.servers import pycluster_command, temporary_directory
 from pycluster.client import Cluster, ClusterError
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
-from search_bench.node import Command
 
 PAUSE_S = 0.05
 

@@ -7,13 +7,13 @@ from pathlib import Path
 from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.setup import choose_cores
+from pycluster.bench.search import corpus
+from pycluster.bench.search.corpus import COMMON_WORD, Document
+from pycluster.bench.search.node import Command, Node, running_node, time_restart
+from pycluster.bench.search.peers import Hnswlib, Tantivy, cpu_s
+from pycluster.bench.search.rolling_restart import search_during_restart
 from pycluster.bench.servers import temporary_directory
 from pycluster.bench.wire import encode
-from search_bench import corpus
-from search_bench.corpus import COMMON_WORD, Document
-from search_bench.node import Command, Node, running_node, time_restart
-from search_bench.peers import Hnswlib, Tantivy, cpu_s
-from search_bench.rolling_restart import search_during_restart
 
 TEXT_ROWS = ("ingest", "top-ten", "groupby", "text-restart")
 VECTOR_ROWS = ("vector-ingest", "restart", "rolling-restart")

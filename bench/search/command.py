@@ -3,7 +3,7 @@
 import argparse
 
 from pycluster.bench.errors import BenchError
-from search_bench import rows
+from pycluster.bench.search import speed as rows
 
 
 def main() -> None:

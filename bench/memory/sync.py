@@ -4,7 +4,7 @@ import argparse
 import statistics
 import time
 
-from memory_bench.servers import (
+from pycluster.bench.memory.servers import (
     force_full_sync,
     info,
     run_command,

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from vector_bench import embeddings
+from pycluster.bench.search import embeddings
 
 COUNT = 35_000
 

@@ -7,7 +7,7 @@ import hnswlib
 import numpy as np
 import tantivy
 
-from search_bench.corpus import DIMENSIONS, TAG_COUNT, Document, Vectors
+from pycluster.bench.search.corpus import DIMENSIONS, TAG_COUNT, Document, Vectors
 
 WRITER_HEAP_BYTES = 512 << 20
 # The defaults of FT.CREATE.

@@ -16,7 +16,7 @@ import numpy as np
 import usearch.index
 from numpy.typing import NDArray
 
-from vector_bench.embeddings import DIMENSIONS, Vectors
+from pycluster.bench.search.embeddings import DIMENSIONS, Vectors
 
 Integers: TypeAlias = NDArray[np.int64]
 

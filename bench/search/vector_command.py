@@ -3,7 +3,8 @@
 import argparse
 from pathlib import Path
 
-from vector_bench import embeddings, rows
+from pycluster.bench.search import embeddings
+from pycluster.bench.search import vector_index as rows
 
 DEFAULT_COUNTS = {"knn": 100_000, "scan": 30_000, "stalls": 1_000_000}
 

@@ -1,0 +1,1 @@
+"""``scripts/bench follow``: invalidation from PostgreSQL, and the cost of the database hooks."""
