@@ -11,7 +11,7 @@ from pycluster.bench.comparison_run import ComparisonRun
 from pycluster.bench.definitions.kinds.base import ROUNDS_DEFAULT, Benchmark
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES, Stage
 from pycluster.bench.definitions.table import select_benchmarks
-from pycluster.bench.entry_point import check_output_path, run_command
+from pycluster.bench.entry_point import EXIT_INTERRUPTED, output_option, run_command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.rounds import batch_by_server_config, can_run
 from pycluster.bench.runners.setup import choose_cores
@@ -19,7 +19,6 @@ from pycluster.bench.servers import ServerKind
 from pycluster.runtime import clock
 
 ROUNDS_QUICK = 2
-EXIT_INTERRUPTED = 130
 PLANS = {"report": REPORT_STAGES, "summary": SUMMARY_STAGES}
 
 
@@ -71,20 +70,8 @@ class UnknownBenchmarkError(click.ClickException):
 @click.option("--summary", "plan", flag_value="summary", hidden=True, help="Run the stages of the summary.")
 @click.option("--server-core", type=int, help="CPU core for the servers [default: the first].")
 @click.option("--load-core", type=int, help="CPU core for the load generator [default: the second].")
-@click.option(
-    "--json",
-    "json_path",
-    type=click.Path(dir_okay=False, path_type=Path),
-    callback=check_output_path,
-    help="Write all laps to this file, after every round.",
-)
-@click.option(
-    "--markdown",
-    "markdown_path",
-    type=click.Path(dir_okay=False, path_type=Path),
-    callback=check_output_path,
-    help="Write a Markdown table to this file.",
-)
+@output_option("--json", "json_path", description="Write all laps to this file, after every round.")
+@output_option("--markdown", "markdown_path", description="Write a Markdown table to this file.")
 @click.option(
     "--publish",
     "should_publish",
@@ -152,14 +139,7 @@ def main(
         names = [servers.query_server_version(kind) for kind in kinds]
     except BenchError as exc:
         raise click.ClickException(str(exc)) from exc
-    comparison = results.Comparison(
-        subject=names[0],
-        peer=names[1],
-        further_peers=tuple(names[2:]),
-        rounds=rounds or ROUNDS_DEFAULT,
-        quick=quick,
-        rows=(),
-    )
+    comparison = results.compare_sides(names, (), rounds=rounds or ROUNDS_DEFAULT, quick=quick)
     deadline_ms = math.inf if minutes is None else clock.monotonic_ms() + minutes * 60_000
     run = ComparisonRun(comparison=comparison, cores=cores, json_path=json_path, deadline_ms=deadline_ms)
     is_interrupted = False

@@ -2,9 +2,16 @@
 
 import os
 import signal
+import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any, TypeVar
 
 import click
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+EXIT_INTERRUPTED = 130
 
 
 def run_command(command: click.Command, name: str) -> None:
@@ -13,8 +20,18 @@ def run_command(command: click.Command, name: str) -> None:
     command(prog_name=name)
 
 
-def check_output_path(_context: click.Context, _option: click.Parameter, path: Path | None) -> Path | None:
-    """Reject an output file that cannot be written, before anything is measured. A click callback."""
+def log(text: str) -> None:
+    """Print a line of progress to standard error."""
+    click.echo(f"{time.strftime('%H:%M:%S')} {text}", err=True)
+
+
+def output_option(*names: str, description: str) -> Callable[[Function], Function]:
+    """Declare an option that names an output file, which is checked before anything is measured."""
+    path_type = click.Path(dir_okay=False, path_type=Path)
+    return click.option(*names, type=path_type, callback=_check_writable, help=description)
+
+
+def _check_writable(_context: click.Context, _option: click.Parameter, path: Path | None) -> Path | None:
     if path is None:
         return None
     if path.exists():

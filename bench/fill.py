@@ -28,11 +28,12 @@ def fill(
     value_size: int,
     expire_s: int | None = None,
     cluster: bool = False,
+    may_overflow: bool = False,
 ) -> None:
     """Write every string key once. With ``cluster``, the keys are spread over the node's entire cluster.
 
     Raises:
-        BenchError: A write failed.
+        BenchError: A write failed, except for an `OOM` error if ``may_overflow`` is true.
     """
     report = _loadgen.run(
         "127.0.0.1",
@@ -49,7 +50,7 @@ def fill(
         pipeline=FILL_PIPELINE,
         cluster=cluster,
     )
-    if report["ops_done"] != keys:
+    if report["ops_done"] + (report["errors"].get("OOM", 0) if may_overflow else 0) != keys:
         raise BenchError(
             f"the initial fill wrote only {report['ops_done']} of {keys} keys: {report['errors']}"
         )
@@ -59,7 +60,7 @@ def fill_dataset(port: int, dataset: Dataset, *, quick: bool) -> int:
     """Load ``dataset`` into a server and return the total bytes of its keys, fields, members and values.
 
     Raises:
-        BenchError: A write failed.
+        BenchError: A write failed, except for an `OOM` error if ``may_overflow`` is true.
     """
     divisor = dataset.shrink_quick if quick else 1
     small, large = dataset.strings_100 // divisor, dataset.strings_1k // divisor

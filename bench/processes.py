@@ -71,6 +71,11 @@ def memory_use(pid: int) -> MemoryUse:
     return parse_smaps_rollup(text)
 
 
+def size_field_bytes(path: str, name: str) -> int:
+    """Return a field of a file such as ``/proc/meminfo``, which lists sizes in kB."""
+    return int(Path(path).read_text().split(f"{name}:")[1].split()[0]) << 10
+
+
 def parse_smaps_rollup(text: str) -> MemoryUse:
     """Read the ``Rss`` and ``Pss`` lines of ``/proc/PID/smaps_rollup``; a missing line counts as 0."""
     sizes = {"Rss": 0, "Pss": 0}

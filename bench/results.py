@@ -127,6 +127,16 @@ def build_row_result(
     return RowResult(work=benchmark, figures=figures)
 
 
+def compare_sides(
+    sides: Sequence[str], rows: Sequence[RowResult], *, rounds: int = 1, quick: bool = False
+) -> Comparison:
+    """Return the comparison of the first of ``sides`` with the others, if there are any."""
+    subject, peer, *further = (*sides, "") if len(sides) == 1 else sides
+    return Comparison(
+        subject=subject, peer=peer, further_peers=tuple(further), rounds=rounds, quick=quick, rows=tuple(rows)
+    )
+
+
 def _today() -> str:
     return datetime.datetime.fromtimestamp(clock.unix_ms() / 1000, datetime.UTC).date().isoformat()
 
@@ -193,6 +203,10 @@ def _cells(result: MetricResult, peers: Sequence[int]) -> list[str]:
     return [f"{result.figure.name} ({result.figure.unit})", format_estimate(result.value), *ratios]
 
 
+def _peer_median(result: MetricResult, peer: int) -> str:
+    return format_number(result.summarize(result.peers[peer]).median) if result.peers[peer] else ""
+
+
 def _goal_cells(result: MetricResult, comparison: Comparison) -> list[str]:
     """Return the floor, the target and the verdict. Limits that this run cannot judge are omitted."""
     metric, verdict = result.figure, comparison.verdict(result)
@@ -215,13 +229,15 @@ def _caption(comparison: Comparison) -> str:
     return "; ".join([*parts, "quick run"] if comparison.quick else parts)
 
 
-def to_table(comparison: Comparison) -> Table:
+def to_table(comparison: Comparison, *, with_peer_values: bool = False) -> Table:
     """Render the comparison as a terminal table."""
     peers, has_verdicts = _measured_peers(comparison), _has_verdicts(comparison)
     table = Table(title=comparison.subject, caption=escape(_caption(comparison)))
     ratios = (f"ratio to {comparison.peers[peer]}" for peer in peers)
+    value_peers = peers if with_peer_values else []
+    names = (comparison.peers[peer] for peer in value_peers)
     goal_headings = ("floor", "target", "verdict") if has_verdicts else ()
-    for heading in ("row", "figure", "subject", *ratios, *goal_headings):
+    for heading in ("row", "figure", "subject", *ratios, *names, *goal_headings):
         is_text = heading in ("row", "figure", "verdict")
         table.add_column(heading, justify="left" if is_text else "right", overflow="fold")
     for row in comparison.rows:
@@ -230,7 +246,8 @@ def to_table(comparison: Comparison) -> Table:
             styled = f"[{_VERDICT_STYLES[verdict]}]{verdict}[/]" if verdict else ""
             goals = (floor, target, styled) if has_verdicts else ()
             name, is_last = row.work.name if index == 0 else "", index == len(row.figures) - 1
-            table.add_row(name, *_cells(result, peers), *goals, end_section=is_last)
+            medians = (_peer_median(result, peer) for peer in value_peers)
+            table.add_row(name, *_cells(result, peers), *medians, *goals, end_section=is_last)
     return table
 
 

@@ -1,6 +1,7 @@
 """Start and stop the servers under comparison, each pinned to a CPU core."""
 
 import contextlib
+import os
 import shutil
 import socket
 import subprocess
@@ -30,6 +31,7 @@ START_POLL_INTERVAL_S, POLL_INTERVAL_S = 0.005, 0.01
 # clients.
 VERSION_FIELDS = ("pycluster_version", "valkey_version", "redis_version")
 REPOSITORY_ROOT = Path(__file__).resolve().parent.parent
+REDIS_88 = os.environ.get("PYCLUSTER_REDIS_88") or str(REPOSITORY_ROOT / "build/redis-8.8/bin/redis-server")
 
 
 @attrs.frozen(kw_only=True)
@@ -193,10 +195,16 @@ def stop(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
-def wait_for(is_ready: Callable[[], bool], *, what: str) -> None:
-    """Poll until ``is_ready`` returns true. Raises `BenchError` after ``WAIT_TIMEOUT_S``."""
-    if not any(is_ready() for _ in poll(WAIT_TIMEOUT_S, POLL_INTERVAL_S)):
-        raise BenchError(f"timed out waiting for {what} after {WAIT_TIMEOUT_S:.0f} s")
+def wait_for(
+    is_ready: Callable[[], bool],
+    *,
+    what: str,
+    timeout_s: float = WAIT_TIMEOUT_S,
+    interval_s: float = POLL_INTERVAL_S,
+) -> None:
+    """Poll until ``is_ready`` returns true. Raises `BenchError` after ``timeout_s``."""
+    if not any(is_ready() for _ in poll(timeout_s, interval_s)):
+        raise BenchError(f"timed out waiting for {what} after {timeout_s:.0f} s")
 
 
 def send_inline(port: int, *args: bytes) -> bytes:

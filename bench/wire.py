@@ -9,6 +9,7 @@ import hiredis
 
 from pycluster.bench.definitions.kinds.loads import Command
 from pycluster.bench.errors import BenchError
+from pycluster.runtime.parsing.info import parse_info_fields
 
 READ_BYTES = 1 << 20
 TIMEOUT_S = 120.0
@@ -99,6 +100,12 @@ class Connection:
         self.send(request)
         return self._next_reply()
 
+    def info(self, section: str = "default") -> dict[str, str]:
+        """Return the fields of a section of `INFO`."""
+        if not isinstance(reply := self.call(encode(("INFO", section))), bytes):
+            raise BenchError(f"INFO failed: {reply}")
+        return parse_info_fields(reply.decode())
+
     def measure_reply_bytes(self, request: bytes, replies: int) -> int:
         """Send ``request`` and return the total size in bytes of its ``replies`` replies."""
         self.send(request)
@@ -126,6 +133,17 @@ def execute(port: int, *commands: Command) -> None:
     """Run commands on a new connection. Raises `BenchError` if one fails."""
     with Connection(port) as connection:
         connection.run(commands)
+
+
+def query_info(port: int) -> dict[str, str]:
+    """Return the default fields of `INFO`, from a new connection."""
+    with Connection(port) as connection:
+        return connection.info()
+
+
+def info_number(port: int, name: str) -> int:
+    """Return an integer field of `INFO`."""
+    return int(query_info(port)[name])
 
 
 def encode(command: tuple[str | bytes | int, ...]) -> bytes:

@@ -137,13 +137,8 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
                     rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
     except BenchError as exc:
         raise click.ClickException(str(exc)) from exc
-    comparison = results.Comparison(
-        subject="pycluster.client",
-        peer="the best of others",
-        rounds=rounds,
-        quick=quick,
-        rows=tuple(rows),
-    )
+    sides = ("pycluster.client", "the best of others")
+    comparison = results.compare_sides(sides, rows, rounds=rounds, quick=quick)
     console.print(results.to_table(comparison))
 
 

@@ -8,7 +8,7 @@ from pycluster.bench import results, servers
 from pycluster.bench.compression.datasets import DATASETS
 from pycluster.bench.compression.sides import Side
 from pycluster.bench.compression.suite import PARTS, Suite
-from pycluster.bench.entry_point import check_output_path, run_command
+from pycluster.bench.entry_point import output_option, run_command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import SAMPLES_MIN
 from pycluster.bench.runners.setup import choose_cores
@@ -31,13 +31,7 @@ _QUICK_SCALE = 0.05
     "--rounds", type=click.IntRange(1, 100), help=f"Rounds of the CPU part [default: {SAMPLES_MIN}]."
 )
 @click.option("--quick", is_flag=True, help="Smoke test with one round and a twentieth of the keys.")
-@click.option(
-    "--markdown",
-    "markdown_path",
-    type=click.Path(dir_okay=False, path_type=Path),
-    callback=check_output_path,
-    help="Also write the tables to this file.",
-)
+@output_option("--markdown", "markdown_path", description="Also write the tables to this file.")
 def main(
     only: tuple[str, ...],
     data: tuple[str, ...],

@@ -4,11 +4,11 @@ import contextlib
 import time
 from collections.abc import Sequence
 
-from pycluster.bench.compression.sides import KEY_FORMAT, Side, encode_sets, fill, memory_field
+from pycluster.bench.compression.sides import KEY_FORMAT, Side, encode_sets, fill
 from pycluster.bench.hitrate.replay import connect, set_memory_limit
 from pycluster.bench.hitrate.traces import Trace
 from pycluster.bench.runners.setup import Cores
-from pycluster.bench.wire import Connection
+from pycluster.bench.wire import Connection, info_number
 
 DURATION_S = 45.0
 """Valkey's LRU clock has a resolution of one second, so the replay must not be faster."""
@@ -23,9 +23,9 @@ _STRLEN_FORMAT = b"*2\r\n$6\r\nSTRLEN\r\n$16\r\n" + KEY_FORMAT + b"\r\n"
 def measure_capacity(side: Side, values: Sequence[bytes], entries: int) -> int:
     """Return the memory in bytes that ``side`` needs for ``entries`` values."""
     with side.running(_UNPINNED) as server, connect(server.port):
-        before_bytes = memory_field(server.port, "used_memory")
+        before_bytes = info_number(server.port, "used_memory")
         fill(server.port, values, entries)
-        return int(memory_field(server.port, "used_memory") - before_bytes)
+        return info_number(server.port, "used_memory") - before_bytes
 
 
 def measure_hit_rates(

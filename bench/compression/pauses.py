@@ -3,10 +3,10 @@
 import time
 from collections.abc import Sequence
 
-from pycluster.bench.compression.sides import Side, count_keys, fill, memory_field, wait_for_compression
+from pycluster.bench.compression.sides import Side, count_keys, fill, wait_for_compression
 from pycluster.bench.probe import PROBE_RUN_S, longest_wait_ms
 from pycluster.bench.runners.setup import Cores, Measurements
-from pycluster.bench.wire import execute
+from pycluster.bench.wire import execute, info_number
 
 DATA_BYTES = 50e6
 SLICE, BUSY, IDLE = "longest slice", "longest GET", "longest GET without background work"
@@ -33,5 +33,5 @@ def measure_pauses(side: Side, values: Sequence[bytes], cores: Cores, scale: flo
         start_s = time.monotonic()
         busy_ms = longest_wait_ms(server.port, reencode_all, after_s=PROBE_RUN_S)
         idle_ms = longest_wait_ms(server.port, lambda: None, after_s=time.monotonic() - start_s)
-        slice_us = memory_field(server.port, "value_compression_slice_max_us")
+        slice_us = info_number(server.port, "value_compression_slice_max_us")
     return {SLICE: slice_us / 1_000, BUSY: busy_ms, IDLE: idle_ms}

@@ -8,7 +8,7 @@ import attrs
 
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.setup import Cores, Setup
-from pycluster.bench.servers import Server, ServerKind, info, wait_for
+from pycluster.bench.servers import Server, ServerKind, wait_for
 from pycluster.bench.wire import Connection, encode, execute
 
 PIPELINE = 16
@@ -67,14 +67,7 @@ def fill(port: int, values: Sequence[bytes], keys: int) -> None:
 def wait_for_compression(port: int) -> None:
     """Wait until no training or re-encoding is due. Returns at once for a server without the feature."""
     with Connection(port) as connection:
-
-        def is_finished() -> bool:
-            reply = connection.call(b"INFO memory\r\n")
-            return isinstance(reply, bytes) and b"value_compression_in_progress:1" not in reply
-
-        wait_for(is_finished, what="the background compression")
-
-
-def memory_field(port: int, name: str) -> float:
-    """Return a numeric field of ``INFO memory``."""
-    return float(info(port, "memory")[name])
+        wait_for(
+            lambda: connection.info("memory").get("value_compression_in_progress") != "1",
+            what="the background compression",
+        )

@@ -15,7 +15,7 @@ from pycluster.bench.compression.sides import Side
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.metrics import Metric, absolute
 from pycluster.bench.hitrate.traces import fixed_traces
-from pycluster.bench.results import Comparison, RowResult, build_row_result
+from pycluster.bench.results import Comparison, RowResult, build_row_result, compare_sides
 from pycluster.bench.runners.setup import Cores, Measurements
 
 _JSON = (CITIES, ZIP_CODES)
@@ -138,15 +138,7 @@ class Suite:
                 yield self._table(sides, [measure(dataset, sides) for dataset in members])
 
     def _table(self, sides: Sequence[Side], rows: Sequence[RowResult]) -> Comparison:
-        subject, *peers = (side.name for side in sides)
-        return Comparison(
-            subject=subject,
-            peer=peers[0] if peers else "",
-            further_peers=tuple(peers[1:]),
-            rounds=self.rounds,
-            quick=self.scale < 1,
-            rows=tuple(rows),
-        )
+        return compare_sides([side.name for side in sides], rows, rounds=self.rounds, quick=self.scale < 1)
 
     def _row(self, dataset: Dataset, *metrics: Metric) -> Benchmark:
         values = self._values(dataset)

@@ -215,9 +215,7 @@ def main(rounds: int, quick: bool, only: tuple[str, ...]) -> None:
             )
     except PostgresError as exc:
         raise click.ClickException(str(exc)) from exc
-    comparison = results.Comparison(
-        subject="pycluster follow", peer="", rounds=rounds, quick=quick, rows=rows
-    )
+    comparison = results.compare_sides(["pycluster follow"], rows, rounds=rounds, quick=quick)
     results.wide_console().print(results.to_table(comparison))
 
 

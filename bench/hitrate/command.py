@@ -9,7 +9,7 @@ from typing import TypeAlias
 import click
 from rich.console import Console
 
-from pycluster.bench.entry_point import check_output_path, run_command
+from pycluster.bench.entry_point import output_option, run_command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.hitrate.failover import column_names, measure_failover
 from pycluster.bench.hitrate.limits import verdicts
@@ -52,12 +52,7 @@ CACHES: tuple[Cache, ...] = (
 @click.option(
     "--failover", is_flag=True, help="Compare each server with its promoted replica, halfway through a trace."
 )
-@click.option(
-    "--picture",
-    type=click.Path(path_type=Path, dir_okay=False),
-    callback=check_output_path,
-    help="Also save a chart to this .svg or .png file.",
-)
+@output_option("--picture", description="Also save a chart to this .svg or .png file.")
 def main(
     files: tuple[Path, ...],
     entries: tuple[int, ...],

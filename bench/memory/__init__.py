@@ -1,1 +1,1 @@
-"""The rows of `scripts/tools/bench-memory`."""
+"""``scripts/bench memory``: the memory and the time that a full cache needs."""

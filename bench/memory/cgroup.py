@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from pycluster.bench.memory.servers import wait_until
+from pycluster.bench.servers import wait_for
 from pycluster.supervisor.configuration.cgroups import memory_cgroup_directories
 
 
@@ -21,9 +21,10 @@ class MemoryCgroup:
         if (path / name).exists():
             (path / name).write_text(str(value))
 
-    def wrap(self, command: list[str]) -> list[str]:
-        """Return a command that runs `command` in this cgroup."""
-        return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(self._path / "cgroup.procs"), *command]
+    @property
+    def wrapper(self) -> tuple[str, ...]:
+        """A command that runs its arguments in this cgroup."""
+        return "sh", "-c", 'echo $$ >"$0" && exec "$@"', str(self._path / "cgroup.procs")
 
     def oom_kill_count(self) -> int:
         """Return the number of processes that the kernel has killed for lack of memory."""
@@ -69,7 +70,7 @@ def memory_cgroup(limit_bytes: int) -> Iterator[MemoryCgroup]:
             controllers.write_text("+memory")
             stack.callback(controllers.write_text, "-memory")
         cgroup = MemoryCgroup(_make_child(stack, parent, "cluster"), limit_bytes)
-        stack.callback(wait_until, cgroup.kill_all, "the cgroup's processes to exit")
+        stack.callback(wait_for, cgroup.kill_all, what="the cgroup's processes to exit")
         yield cgroup
 
 

@@ -1,24 +1,28 @@
 """Measures the peak resident memory of a full cache while one kind of content replaces another.
 
-Each cell is the peak RSS above the idle process, relative to `maxmemory`. The percentage after it is the
-final `used_memory`, which shows whether the server kept its memory low by evicting early.
+The peak is the RSS above the idle process, relative to `maxmemory`. The final `used_memory` shows whether a
+server kept its memory low by evicting early.
 """
 
-import argparse
-import os
 import random
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any
 
+import attrs
+
+from pycluster.bench.entry_point import log
+from pycluster.bench.errors import BenchError
 from pycluster.bench.memory.contents import CONTENTS, Request, command_names, key_name, requests
-from pycluster.bench.memory.servers import info, wait_until
-from pycluster.bench.servers import REPOSITORY_ROOT, ServerKind, running_server, server_kind
-from pycluster.bench.wire import Connection, encode
-from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.bench.processes import size_field_bytes
+from pycluster.bench.runners.durability import start_replication
+from pycluster.bench.runners.setup import Measurements
+from pycluster.bench.servers import REDIS_88, ServerKind, running_server, server_kind, wait_for
+from pycluster.bench.suite_runner import Row, Rows
+from pycluster.bench.wire import Connection, encode, info_number
 from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT
 
 MAIN_ROWS = ("80kb:4kb", "20kb:1.5kb", "1.5kb:80kb", "hashes:4kb", "lists:4kb", "4kb:streams")
@@ -34,82 +38,79 @@ REMOVE_ABOVE_SHARE, REMOVE_TO_SHARE = 0.97, 0.95
 BATCH_BYTES = 128 << 10
 KEYS_PER_READ, RECENT_KEY_COUNT = 3, 200
 SETTLE_S = 1.0
-REDIS_88 = os.environ.get("PYCLUSTER_REDIS_88") or str(REPOSITORY_ROOT / "build/redis-8.8/bin/redis-server")
 
 
-class Scenario(NamedTuple):
-    """The conditions that all cells of a table share."""
+@attrs.frozen(kw_only=True)
+class Scenario:
+    """The conditions that all rows share. Only pycluster gets the ``settings``."""
 
-    limit_bytes: int
+    megabytes: int
     leave: str
-    has_replica: bool
     policy: str | None
-    own_options: tuple[str, ...]
-    """Options that only pycluster gets."""
+    has_replica: bool
+    compression: bool
+    settings: Sequence[str]
+
+    @property
+    def limit_bytes(self) -> int:
+        return self.megabytes << 20
+
+    def server_options(self, kind: ServerKind) -> list[str]:
+        """Return the options of a primary and of its replica."""
+        options = ["--maxmemory", str(self.limit_bytes), "--maxmemory-policy"]
+        if not kind.name.startswith("pycluster"):
+            return [*options, self.policy or "allkeys-lru"]
+        options.append(self.policy or CACHE_POLICY_DEFAULT)
+        options += ["--value-compression", "yes"] if self.compression else []
+        return options + [arg for setting in self.settings for arg in f"--{setting}".split("=", 1)]
 
 
-def main() -> None:
-    """Print a Markdown table with a row for each change and a column for each server."""
-    args = _parse_args()
-    settings = [*args.set, *(["value-compression=yes"] if args.compression else [])]
-    options = tuple(arg for setting in settings for arg in f"--{setting}".split("=", 1))
-    scenario = Scenario(args.megabytes << 20, args.leave, args.replica, args.policy, options)
-    kinds = [server_kind(REDIS_88 if name == "redis" else name) for name in args.servers]
-    print("| Contents change from |", " | ".join(args.servers), "|")
-    print("|---|" + "---:|" * len(kinds))
-    for row in args.rows:
+def measure(rows: Sequence[str] | None, servers: Sequence[str], **conditions: Any) -> Rows:
+    """Yield a row for each change. A peer that lacks a command or refuses a write has no result."""
+    scenario = Scenario(**conditions)
+    kinds = {name: server_kind(REDIS_88 if name == "redis" else name) for name in servers}
+    for row in ALL_ROWS if rows and "all" in rows else rows or MAIN_ROWS:
         old, new = row.split(":")
-        print(f"| {old} to {new} |", " | ".join(measure(kind, old, new, scenario) for kind in kinds), "|")
+        laps = {}
+        for name, kind in kinds.items():
+            try:
+                laps[name] = [_measure_change(kind, old, new, scenario)]
+            except BenchError as exc:
+                if kind.name.startswith("pycluster"):
+                    raise
+                log(f"{name} has no result for {row}: {exc}")
+        if laps:
+            yield Row(f"{old} to {new}", laps)
 
 
-def _parse_args() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, epilog=f"Kinds: {', '.join(CONTENTS)}")
-    add = parser.add_argument
-    add("--rows", nargs="+", default=MAIN_ROWS, metavar="OLD:NEW", help="pairs of kinds, or `all`")
-    add("--servers", nargs="+", default=["pycluster", "valkey", "redis"], help="these names, or executables")
-    add("--megabytes", type=int, default=200, help="`maxmemory` in MiB")
-    add("--leave", choices=["eviction", "expiry", "deletion"], default="eviction", help="how old keys leave")
-    add("--policy", help=f"by default {CACHE_POLICY_DEFAULT} for pycluster, and allkeys-lru for its peers")
-    add("--replica", action="store_true", help="attach a replica, whose figures follow the primary's")
-    add("--compression", action="store_true", help="switch on pycluster's `value-compression`")
-    add("--set", nargs="+", default=[], metavar="NAME=VALUE", help="other settings for pycluster")
-    args = parser.parse_args()
-    if args.rows == ["all"]:
-        args.rows = ALL_ROWS
-    for row in args.rows:
-        if row.count(":") != 1 or not set(row.split(":")) <= CONTENTS.keys():
-            parser.error(f"--rows {row}: expected OLD:NEW, with kinds from {', '.join(CONTENTS)}")
-    return args
-
-
-def measure(kind: ServerKind, old: str, new: str, scenario: Scenario) -> str:
-    """Run one change on new servers, and return the text of its cell."""
-    is_ours = kind.name.startswith("pycluster")
-    policy = scenario.policy or (CACHE_POLICY_DEFAULT if is_ours else "allkeys-lru")
-    options = ["--maxmemory", str(scenario.limit_bytes), "--maxmemory-policy", policy]
-    options += scenario.own_options if is_ours else ()
+def _measure_change(kind: ServerKind, old: str, new: str, scenario: Scenario) -> Measurements:
+    options = scenario.server_options(kind)
     with ExitStack() as stack:
-        servers = [stack.enter_context(running_server(kind, core=None, options=options))]
-        connection = stack.enter_context(Connection(servers[0].port))
-        names = command_names(old) | command_names(new)
-        if any(connection.call(encode(("COMMAND", "INFO", name))) == [None] for name in names):
-            return "unsupported"
+        roles = ("primary", "replica") if scenario.has_replica else ("primary",)
+        servers = {
+            role: stack.enter_context(running_server(kind, core=None, options=options)) for role in roles
+        }
+        connection = stack.enter_context(Connection(servers["primary"].port))
+        for name in command_names(old) | command_names(new):
+            if connection.call(encode(("COMMAND", "INFO", name))) == [None]:
+                raise BenchError(f"the server lacks the command {name}")
         if scenario.has_replica:
             connection.run([("CONFIG", "SET", "repl-diskless-sync-delay", "0")])
-            options += ["--replicaof", "127.0.0.1", str(servers[0].port)]
-            servers.append(stack.enter_context(running_server(kind, core=None, options=options)))
-            wait_until(lambda: info(servers[1].port)["master_link_status"] == "up", "the replica")
+            start_replication(servers["replica"].port, servers["primary"].port)
         connection.run(command for name in {old, new} for command in CONTENTS[name].setup)
-        idle_bytes = [_reset_peak(server.pid) for server in servers]
+        idle_bytes = {role: _reset_peak(server.pid) for role, server in servers.items()}
         writer = _Writer(connection, scenario)
         writer.write(old, FILL_SHARE)
         writer.write(new, SHIFT_SHARE)
         time.sleep(SETTLE_S)
-        return " / ".join(
-            f"{(_status_bytes(server.pid, 'VmHWM') - idle) / scenario.limit_bytes:.2f}x "
-            f"({info(server.port)['used_memory'] / scenario.limit_bytes:.0%})"
-            for server, idle in zip(servers, idle_bytes, strict=True)
-        )
+        metrics = {}
+        for role, server in servers.items():
+            peak_bytes = size_field_bytes(f"/proc/{server.pid}/status", "VmHWM") - idle_bytes[role]
+            metrics[f"{role}'s peak (x)"] = peak_bytes / scenario.limit_bytes
+            metrics[f"{role}'s used_memory (x)"] = (
+                info_number(server.port, "used_memory") / scenario.limit_bytes
+            )
+        return metrics
 
 
 class _Writer:
@@ -155,7 +156,7 @@ class _Writer:
 
     def _remove_excess(self) -> None:
         """Remove random keys of the oldest kind, which leaves holes all over the server's heap."""
-        used_bytes = int(self._info("memory")["used_memory"])
+        used_bytes = int(self._connection.info("memory")["used_memory"])
         if used_bytes <= REMOVE_ABOVE_SHARE * self._scenario.limit_bytes:
             return
         names = []
@@ -169,26 +170,13 @@ class _Writer:
         is_expiry = self._scenario.leave == "expiry"
         commands = (("PEXPIRE", name, 1) if is_expiry else ("DEL", name) for name in names)
         self._connection.run_batches(map(encode, commands), 1_000)
-        wait_until(
-            lambda: "expires=0" in self._info("keyspace").get("db0", "expires=0"), "the keys to expire"
-        )
+        wait_for(self._has_no_expiring_keys, what="the keys to expire")
 
-    def _info(self, section: str) -> dict[str, str]:
-        reply = self._connection.call(encode(("INFO", section)))
-        if not isinstance(reply, bytes):
-            raise TypeError(f"INFO returned {reply!r}")
-        return parse_info_fields(reply.decode())
+    def _has_no_expiring_keys(self) -> bool:
+        return "expires=0" in self._connection.info("keyspace").get("db0", "expires=0")
 
 
 def _reset_peak(pid: int) -> int:
     """Reset the kernel's high-water mark of a process's RSS, and return the current RSS."""
     Path(f"/proc/{pid}/clear_refs").write_text("5")
-    return _status_bytes(pid, "VmRSS")
-
-
-def _status_bytes(pid: int, name: str) -> int:
-    return int(Path(f"/proc/{pid}/status").read_text().split(f"{name}:")[1].split()[0]) << 10
-
-
-if __name__ == "__main__":
-    main()
+    return size_field_bytes(f"/proc/{pid}/status", "VmRSS")

@@ -1,226 +1,164 @@
 """Runs the README's cluster in a memory cgroup, with changing contents, slow clients, backups and failovers.
 
-Exits with status 1 after an OOM kill, a failed write at the cache port or a failed operation. The cluster and
-its commands run in the cgroup, and the clients outside it. With cgroup version 2, this process must be
-alone in its own cgroup: start it with `systemd-run --scope --property Delegate=yes`.
+The cluster and its commands run in the cgroup, and the clients outside it.
 """
 
-import argparse
 import itertools
-import json
 import os
 import shutil
 import signal
-import socket
-import subprocess
-import sys
-import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+import attrs
+
+from pycluster.bench.entry_point import log
 from pycluster.bench.errors import BenchError
 from pycluster.bench.memory.cgroup import MemoryCgroup, memory_cgroup
-from pycluster.bench.memory.machine import SLOW_READ
+from pycluster.bench.memory.full_cache import PORT_COUNT, FullCache, sampling
 from pycluster.bench.memory.soak_load import Writer
-from pycluster.bench.wire import Connection, encode, execute
-from pycluster.runtime.polling import poll
+from pycluster.bench.runners.cluster.detached import DetachedCluster
+from pycluster.bench.servers import temporary_directory, wait_for
+from pycluster.bench.suite_runner import Rows, own_row
+from pycluster.bench.wire import Connection
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
-SAMPLE_INTERVAL_S = 0.05
-TIMEOUT_S = 300
+TIMEOUT_S, STATUS_INTERVAL_S = 300, 2.0
+NODE_COUNT = 8
 SLOW_READER_COUNT, SUBSCRIBER_COUNT, STALL_S = 20, 40, 5.0
 MESSAGE_BYTES, MESSAGE_COUNT = 100_000, 240
 """Each stalled subscriber stays below the default `client-output-buffer-limit`."""
 
 
-class Soak:
-    """A cluster in a cgroup, the operations on it, and its peak memory."""
+def measure(
+    minutes: float,
+    megabytes: int,
+    cache: str,
+    turnover: float,
+    pause: float,
+    port: int | None,
+    logs: Path | None,
+) -> Rows:
+    """Yield the memory without the page cache. Raises `BenchError` after an OOM kill or any failure."""
+    with ExitStack() as stack:
+        directory = stack.enter_context(temporary_directory()) / "cluster"
+        try:
+            cgroup = stack.enter_context(memory_cgroup(megabytes << 20))
+        except OSError as exc:
+            raise BenchError(
+                f"cannot create a memory cgroup: {exc}; run this as root, and with cgroup version 2 under "
+                "`systemd-run --scope --property Delegate=yes`"
+            ) from exc
+        if logs:
+            stack.callback(_copy_logs, directory, logs)
+        cluster = DetachedCluster(directory, cgroup.wrapper, TIMEOUT_S)
+        host = FullCache(cluster, port or find_free_port_range(PORT_COUNT))
+        samples = stack.enter_context(sampling(cgroup.unreclaimable_bytes))
+        stack.enter_context(host.running("--nodes", 6, "--replicas", 1, "--cache", cache))
+        redis_bytes, cache_bytes = sorted(each["capacity_bytes"] for each in cluster.status()["capacities"])
+        yield own_row("idle", {"memory (MiB)": cgroup.unreclaimable_bytes() >> 20})
+        writers = {
+            "cache port": Writer(host.cache_port, cache_bytes, turnover, evicts=True),
+            "Redis port": Writer(host.redis_port, redis_bytes, turnover, evicts=False),
+        }
+        problems = list(_Soak(host, cgroup, writers, samples).run(60 * minutes, pause))
+        peak_mib = max(samples) >> 20
+        metrics = {"peak (MiB)": peak_mib, "peak of the cgroup's limit (%)": 100 * peak_mib / megabytes}
+        written = {f"written to the {name} (MiB)": each.written_bytes >> 20 for name, each in writers.items()}
+        yield own_row("under load", metrics | written)
+        if problems:
+            raise BenchError("\n".join(problems))
+    log("passed: no OOM kill, no failed write")
 
-    def __init__(self, cgroup: MemoryCgroup, folder: Path, port: int) -> None:
-        self.redis_port, self.cache_port = port + 8, port + 9
-        self.peak_bytes = self.recent_peak_bytes = 0
-        self._cgroup, self._folder, self._port = cgroup, folder, port
-        self._turns = itertools.count()
 
-    def start(self, cache: str) -> dict[int, int]:
-        """Start the cluster, and return the capacity of the Redis port and of the cache port."""
-        ports = ("--port", self._port, "--redis-port", self.redis_port, "--cache-port", self.cache_port)
-        started = self._run("up", "--detach", "--nodes", 6, "--replicas", 1, "--cache", cache, *ports)
-        print(*(line for line in started.stderr.splitlines() if "MiB" in line), sep="\n")
-        capacities = sorted(each["capacity_bytes"] for each in self._status()["capacities"])
-        return dict(zip((self.redis_port, self.cache_port), capacities, strict=True))
+@attrs.frozen
+class _Soak:
+    """The operations on a running cluster. ``samples`` is the growing list of its memory usage."""
 
-    def sample(self, stop: threading.Event) -> None:
-        """Record the peak memory until `stop` is set."""
-        while not stop.wait(SAMPLE_INTERVAL_S):
-            self.recent_peak_bytes = max(self.recent_peak_bytes, self._cgroup.unreclaimable_bytes())
-            self.peak_bytes = max(self.peak_bytes, self.recent_peak_bytes)
+    host: FullCache
+    cgroup: MemoryCgroup
+    writers: dict[str, Writer]
+    samples: list[int]
+    _turns: Iterator[int] = attrs.field(factory=itertools.count, init=False)
+
+    def run(self, duration_s: float, pause_s: float) -> Iterator[str]:
+        """Repeat the operations under load until the time is up, and yield the problems."""
+        operations = (
+            self.slow_readers,
+            self.failover,
+            self.stalled_subscribers,
+            self.host.backup,
+            self.switchover,
+        )
+        stop, end_s, cache = threading.Event(), time.monotonic() + duration_s, self.writers["cache port"]
+        with ThreadPoolExecutor(len(self.writers)) as threads, ExitStack() as stack:
+            stack.callback(stop.set)
+            tasks = {name: threads.submit(writer.run, stop) for name, writer in self.writers.items()}
+            for operation in itertools.cycle(operations):
+                first = len(self.samples) - 1
+                time.sleep(pause_s)
+                has_failed = self.cgroup.oom_kill_count() or any(task.done() for task in tasks.values())
+                if has_failed or time.monotonic() >= end_s:
+                    break
+                try:
+                    operation()
+                except (BenchError, OSError) as exc:
+                    yield f"{operation.__name__}: {exc}"
+                log(
+                    f"{operation.__name__:<19}  {cache.kind:<17}  "
+                    f"peak {max(self.samples[first:]) >> 20} MiB, {cache.errors.total()} failed writes"
+                )
+        for name, writer in self.writers.items():
+            if exception := tasks[name].exception():
+                yield f"the writer of the {name}: {exception!r}"
+            for error, count in writer.errors.most_common(5):
+                yield f"{count} writes at the {name}: {error}"
+        if kill_count := self.cgroup.oom_kill_count():
+            yield f"the kernel killed {kill_count} processes for lack of memory"
 
     def slow_readers(self) -> None:
-        """Request 20 MB on each of many connections, and read none of it."""
-        execute(self.cache_port, ("SET", "{b}report", os.urandom(5_000).hex()))
-        ports = [node["port"] for node in self._cache_primaries()]
+        """Request large replies on many connections, and read none of them."""
         with ExitStack() as stack:
-            for number in range(SLOW_READER_COUNT):
-                for port in ports if number % 2 else [self.cache_port]:
-                    _send(stack, port, SLOW_READ)
+            list(self.host.slow_readers(stack, SLOW_READER_COUNT))
             time.sleep(STALL_S)
 
     def stalled_subscribers(self) -> None:
         """Publish to many subscribers of the cache port that do not read."""
-        with ExitStack() as stack, Connection(self.cache_port) as publisher:
+        with ExitStack() as stack, Connection(self.host.cache_port) as publisher:
             for _ in range(SUBSCRIBER_COUNT):
-                _send(stack, self.cache_port, b"SUBSCRIBE news\r\n").recv(1)
+                self.host.send(stack, self.host.cache_port, b"SUBSCRIBE news\r\n").recv(1)
             for _ in range(MESSAGE_COUNT):
-                publisher.send(encode(("PUBLISH", "news", bytes(MESSAGE_BYTES))))
-                publisher.receive(1)
+                publisher.run([("PUBLISH", "news", "\0" * MESSAGE_BYTES)])
                 time.sleep(STALL_S / MESSAGE_COUNT)
-
-    def backup(self) -> None:
-        """Take a backup, and delete it."""
-        self._run("backup", self._folder / "backup")
-        shutil.rmtree(self._folder / "backup")
 
     def failover(self) -> None:
         """Kill a primary of the cache, and wait until it is an in-sync replica."""
         node = self._next_primary()
+
+        def has_recovered() -> bool:
+            nodes = [
+                each for each in self.host.cluster.status()["nodes"] if each["pid"] not in (None, node["pid"])
+            ]
+            return sum(each["role"] == "primary" or each["link"] == "up" for each in nodes) == NODE_COUNT
+
         os.kill(node["pid"], signal.SIGKILL)
-        for _ in poll(TIMEOUT_S, 2.0):
-            nodes = [each for each in self._status()["nodes"] if each["pid"] not in (None, node["pid"])]
-            if sum(each["role"] == "primary" or each["link"] == "up" for each in nodes) == 8:
-                return
-        raise BenchError(f"node {node['port']} has not recovered within {TIMEOUT_S} s")
+        wait_for(has_recovered, what=f"node {node['port']} to recover", interval_s=STATUS_INTERVAL_S)
 
     def switchover(self) -> None:
         """Restart a primary of the cache."""
-        self._run("restart", self._next_primary()["port"])
-
-    def stop(self) -> None:
-        """Stop the cluster without saving its data."""
-        self._run("config", "set", "save", "", check=False)
-        self._run("down", check=False)
+        self.host.cluster.run("restart", self._next_primary()["port"])
 
     def _next_primary(self) -> dict[str, Any]:
-        primaries = self._cache_primaries()
+        primaries = self.host.cache_primaries()
         return primaries[next(self._turns) % len(primaries)]
-
-    def _cache_primaries(self) -> list[dict[str, Any]]:
-        return [node for node in self._status()["nodes"] if node["role"] == "primary" and node["slots"]]
-
-    def _status(self) -> Any:
-        # `status` fails because of the full Redis port.
-        return json.loads(self._run("status", "--json", check=False).stdout)
-
-    def _run(self, *args: object, check: bool = True) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "pycluster", *map(str, args), "--dir", str(self._folder / "cluster")]
-        done = subprocess.run(
-            self._cgroup.wrap(command), capture_output=True, text=True, timeout=TIMEOUT_S, check=False
-        )
-        if check and done.returncode:
-            raise BenchError(f"`{args[0]}` exited with status {done.returncode}: {done.stderr.strip()}")
-        return done
-
-
-def main() -> None:
-    """Run the soak test, and print a line after each operation and a summary."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    add = parser.add_argument
-    add("--minutes", type=float, default=30)
-    add("--megabytes", type=int, default=2_048, help="the cgroup's limit in MiB")
-    add("--cache", default="80%")
-    add(
-        "--turnover", type=float, default=75, help="the seconds in which one kind of content replaces another"
-    )
-    add("--pause", type=float, default=15, help="the seconds between two operations")
-    add("--port", type=int, help="the first of ten ports")
-    add("--logs", type=Path, help="a folder for the cluster's logs")
-    args = parser.parse_args()
-    # Unlike the default action, an exception stops the cluster and removes the cgroup.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pycluster-soak-")))
-        try:
-            cgroup = stack.enter_context(memory_cgroup(args.megabytes << 20))
-        except OSError as exc:
-            parser.error(f"cannot create a memory cgroup: {exc}; run this as root, and see --help")
-        if args.logs:
-            stack.callback(_copy_logs, folder / "cluster", args.logs)
-        soak = Soak(cgroup, folder, args.port or find_free_port_range(10))
-        stack.callback(soak.stop)
-        problems = _run_soak(soak, cgroup, args)
-        if kill_count := cgroup.oom_kill_count():
-            problems.append(f"the kernel killed {kill_count} processes for lack of memory")
-    share = soak.peak_bytes / (args.megabytes << 20)
-    print(
-        f"peak memory without the page cache: {soak.peak_bytes >> 20} of {args.megabytes} MiB ({share:.1%})"
-    )
-    print(
-        *(f"FAILED: {each}" for each in problems) if problems else ["passed: no OOM kill, no failed write"],
-        sep="\n",
-    )
-    sys.exit(bool(problems))
-
-
-def _run_soak(soak: Soak, cgroup: MemoryCgroup, args: argparse.Namespace) -> list[str]:
-    """Start the cluster and its load, repeat the operations until the time is up, and return the problems."""
-    capacities = soak.start(args.cache)
-    print(f"idle: {cgroup.unreclaimable_bytes() >> 20} MiB")
-    cache = Writer(soak.cache_port, capacities[soak.cache_port], args.turnover, evicts=True)
-    store = Writer(soak.redis_port, capacities[soak.redis_port], args.turnover, evicts=False)
-    operations = (soak.slow_readers, soak.failover, soak.stalled_subscribers, soak.backup, soak.switchover)
-    stop, start_s = threading.Event(), time.monotonic()
-    problems: list[str] = []
-    with ThreadPoolExecutor(3) as threads:
-        tasks = {
-            "the cache port's writer": threads.submit(cache.run, stop),
-            "the Redis port's writer": threads.submit(store.run, stop),
-            "the sampler": threads.submit(soak.sample, stop),
-        }
-        try:
-            for operation in itertools.cycle(operations):
-                time.sleep(args.pause)
-                has_failed = cgroup.oom_kill_count() or any(task.done() for task in tasks.values())
-                if has_failed or time.monotonic() - start_s >= 60 * args.minutes:
-                    break
-                try:
-                    operation()
-                except (BenchError, OSError, subprocess.TimeoutExpired) as exc:
-                    problems.append(f"{operation.__name__}: {exc}")
-                print(
-                    f"{time.monotonic() - start_s:5.0f} s  {operation.__name__:<19}  {cache.kind:<17}  "
-                    f"peak {soak.recent_peak_bytes >> 20} MiB, {cache.errors.total()} failed writes"
-                )
-                soak.recent_peak_bytes = 0
-        finally:
-            stop.set()
-    print(
-        f"written: {cache.written_bytes >> 20} MiB to the cache port, "
-        f"{store.written_bytes >> 20} MiB to the Redis port"
-    )
-    problems += [f"{name}: {error!r}" for name, task in tasks.items() if (error := task.exception())]
-    for name, writer in (("cache port", cache), ("Redis port", store)):
-        problems += [
-            f"{count} writes at the {name}: {error}" for error, count in writer.errors.most_common(5)
-        ]
-    return problems
-
-
-def _send(stack: ExitStack, port: int, request: bytes) -> socket.socket:
-    """Send a request on a new connection, without reading the reply."""
-    client = stack.enter_context(socket.create_connection(("127.0.0.1", port), TIMEOUT_S))
-    client.sendall(request)
-    return client
 
 
 def _copy_logs(directory: Path, target: Path) -> None:
-    for log in directory.rglob("*.log"):
-        (copy := target / log.relative_to(directory)).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(log, copy)
-
-
-if __name__ == "__main__":
-    main()
+    for source in directory.rglob("*.log"):
+        (copy := target / source.relative_to(directory)).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, copy)

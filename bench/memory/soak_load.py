@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import hiredis
 
 from pycluster.bench.memory.contents import CONTENTS, Request, requests
+from pycluster.bench.runners.laps import split
 from pycluster.bench.wire import Connection, encode
 
 KINDS = (
@@ -79,7 +80,7 @@ class Writer:
         """Delete random keys from the older half."""
         older_count = len(self._keys) // 2 + 1
         doomed = set(self._rng.sample(self._keys[:older_count], int(2 * DELETED_SHARE * older_count) + 1))
-        for keys in (list(doomed)[start : start + 1_000] for start in range(0, len(doomed), 1_000)):
+        for keys in split(list(doomed), 1_000):
             if isinstance(reply := connection.call(encode(("DEL", *keys))), hiredis.ReplyError):
                 self.errors[str(reply)] += 1
                 return

@@ -1,20 +1,23 @@
 """Short laps in alternating order, so that changes in the machine's speed affect all sides alike."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar, cast
 
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.setup import Measurements
 from pycluster.bench.servers import Server
+from pycluster.bench.wire import Connection
 
 Result = TypeVar("Result")
+Items = TypeVar("Items", bound=Sequence[Any])
 
 Lap: TypeAlias = Callable[[int], Measurements]
 """Runs one lap on running processes. The argument is the turn, for laps that call `alternate` themselves."""
 
 LAP_S = 0.1
+PIPELINE = 16
 
 
 def run_laps(
@@ -30,6 +33,21 @@ def alternate(turn: int, *sides: Callable[[], Result]) -> list[Result]:
     """Call all ``sides``, in reverse order if ``turn`` is odd. The results are always in argument order."""
     step = -1 if turn % 2 else 1
     return [side() for side in sides[::step]][::step]
+
+
+def split(items: Items, size: int) -> list[Items]:
+    """Return consecutive batches of ``size`` items. The last one may be shorter."""
+    return [cast(Items, items[start : start + size]) for start in range(0, len(items), size)]
+
+
+def pipelined_cpu_ns(server: Server, requests: Iterable[bytes], pipeline: int = PIPELINE) -> int:
+    """Run encoded commands on one connection, and return the server's CPU time for them."""
+    with Connection(server.port) as connection:
+        # The reply shows that the server has accepted the connection.
+        connection.run([("PING",)])
+        before_ns = processes.cpu_ns(server.pid)
+        connection.run_batches(requests, pipeline)
+        return processes.cpu_ns(server.pid) - before_ns
 
 
 def connect_load(

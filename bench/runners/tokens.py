@@ -5,18 +5,16 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from pycluster.bench import processes
 from pycluster.bench.definitions.kinds.loads import TokenCost
 from pycluster.bench.runners.durability import NO_SYNC_DELAY_OPTIONS, start_replication
-from pycluster.bench.runners.laps import Lap, alternate
+from pycluster.bench.runners.laps import PIPELINE, Lap, alternate, pipelined_cpu_ns, split
 from pycluster.bench.runners.setup import Measurements, Setup
-from pycluster.bench.servers import Server, info
-from pycluster.bench.wire import Connection, encode
+from pycluster.bench.servers import Server
+from pycluster.bench.wire import Connection, encode, info_number
 from pycluster.client import Cluster
 from pycluster.client.protocol.tokens import TokenSession
 from pycluster.runtime import clock
 
-PIPELINE = 16
 KEYS = 100_000
 VALUE = "v" * 100
 MEMORY_SAMPLE = 50_000
@@ -61,19 +59,13 @@ def _new_session() -> TokenSession:
 
 def _server_lap(server: Server, requests: list[bytes], with_tokens: bool) -> float:
     """Return the server's CPU time for the requests. Each pipeline acknowledges the previous one."""
-    session, batches = _new_session(), []
-    for first in range(0, len(requests), PIPELINE):
-        batch = requests[first : first + PIPELINE]
-        if with_tokens:
-            session.acknowledged = session.next_sequence
-            batch = [session.wrap(request, session.reserve()) for request in batch]
-        batches.append(b"".join(batch))
-    with Connection(server.port) as connection:
-        before_ns = processes.cpu_ns(server.pid)
-        for payload in batches:
-            connection.send(payload)
-            connection.receive(PIPELINE)
-        return processes.cpu_ns(server.pid) - before_ns
+    if not with_tokens:
+        return pipelined_cpu_ns(server, requests)
+    session, wrapped = _new_session(), []
+    for batch in split(requests, PIPELINE):
+        session.acknowledged = session.next_sequence
+        wrapped += [session.wrap(request, session.reserve()) for request in batch]
+    return pipelined_cpu_ns(server, wrapped)
 
 
 def _client_lap(server: Server, depth: int, with_tokens: bool) -> float:
@@ -103,7 +95,7 @@ def _measure_memory(server: Server) -> Measurements:
     with Connection(server.port) as connection:
         connection.run((("INCR", "counter"),))
         for name, requests in loads.items():
-            before = int(info(server.port, "memory")["used_memory"])
+            before = info_number(server.port, "used_memory")
             connection.run_batches(requests, PIPELINE)
-            metrics[name] = (int(info(server.port, "memory")["used_memory"]) - before) / MEMORY_SAMPLE
+            metrics[name] = (info_number(server.port, "used_memory") - before) / MEMORY_SAMPLE
     return metrics

@@ -1,4 +1,4 @@
-"""The command line of ``scripts/tools/bench-scale``. It runs the steps on as few clusters as possible."""
+"""The command line of ``scripts/bench scale``. It runs the steps on as few clusters as possible."""
 
 import argparse
 import signal
@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from itertools import chain
 from pathlib import Path
 
+from pycluster.bench.entry_point import EXIT_INTERRUPTED
 from pycluster.bench.errors import BenchError
 from pycluster.bench.scale.capacity import fill, measure_capacity
 from pycluster.bench.scale.failover import compare_failovers, crash_primaries
@@ -39,10 +40,10 @@ def main() -> int:
             print(result, flush=True)
             status |= not result.meets_floor
     except (BenchError, SupervisorError) as exc:
-        print(f"bench-scale: {exc}", file=sys.stderr)
+        print(f"Error: {exc}", file=sys.stderr)
         return 2
     except KeyboardInterrupt:
-        return 130
+        return EXIT_INTERRUPTED
     return status
 
 
@@ -107,7 +108,7 @@ def _fill_one_host(logs: Path | None) -> int:
 
 
 def _parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/tools/bench-scale")
+    parser = argparse.ArgumentParser(prog="scripts/bench scale")
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"{', '.join(STEPS)}; default: all")
     parser.add_argument("--hosts", type=int, default=50, help="size of the large cluster (default: 50)")
     parser.add_argument(

@@ -6,11 +6,12 @@ import statistics
 import time
 from collections.abc import Sequence
 
+from pycluster.bench.entry_point import log
 from pycluster.bench.errors import BenchError
 from pycluster.bench.scale.fleet import Fleet, connect
 from pycluster.bench.scale.keys import key_in_shard
 from pycluster.bench.scale.priority import prioritized
-from pycluster.bench.scale.results import Result, log
+from pycluster.bench.scale.results import Result
 from pycluster.bench.wire import encode
 from pycluster.cluster.map.cluster_map import MemberRecord
 from pycluster.supervisor.directory.adoption import lock_holder

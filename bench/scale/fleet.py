@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from pycluster.bench.entry_point import log
 from pycluster.bench.errors import BenchError
 from pycluster.bench.scale.network import ZONES, ZonedNetwork, zoned_network
 from pycluster.bench.scale.priority import VOTER_PRIORITY, set_priority
-from pycluster.bench.scale.results import log
 from pycluster.bench.wire import Connection
 from pycluster.chaos.hosts import PORT, Host
 from pycluster.chaos.local_host import load_persistent_state

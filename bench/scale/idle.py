@@ -7,10 +7,11 @@ import time
 
 import attrs
 
+from pycluster.bench.entry_point import log
 from pycluster.bench.errors import BenchError
 from pycluster.bench.scale.fleet import Fleet
 from pycluster.bench.scale.network import traffic_bytes
-from pycluster.bench.scale.results import Result, log
+from pycluster.bench.scale.results import Result
 from pycluster.chaos.hosts import Host
 
 WARM_UP_S = 5.0

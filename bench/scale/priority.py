@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
-from pycluster.bench.scale.results import log
+from pycluster.bench.entry_point import log
 
 LINK_PRIORITY, VOTER_PRIORITY = 2, 1
 

@@ -1,8 +1,6 @@
 """The measured figures, each with its floor and target."""
 
 import os
-import sys
-import time
 
 import attrs
 
@@ -37,8 +35,3 @@ class Result:
 
     def _meets(self, bound: float) -> bool:
         return self.value >= bound if self.target > self.floor else self.value <= bound
-
-
-def log(text: str) -> None:
-    """Print a line of progress to standard error."""
-    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)

@@ -1,6 +1,5 @@
 """Measures the longest wait of another client while a node builds a search index over existing hashes."""
 
-import argparse
 import random
 import time
 from collections.abc import Iterator
@@ -10,6 +9,7 @@ from pycluster.bench.errors import BenchError
 from pycluster.bench.probe import longest_wait_ms
 from pycluster.bench.runners.setup import choose_cores
 from pycluster.bench.servers import running_server, server_kind, wait_for
+from pycluster.bench.suite_runner import Rows, own_row
 from pycluster.bench.wire import Connection, encode, execute
 
 PIPELINE_SIZE = 1_000
@@ -18,18 +18,8 @@ CREATE = ("FT.CREATE", "bench", "ON", "HASH", "PREFIX", "1", "doc:", "SCHEMA")
 SCHEMA = ("category", "TAG", "price", "NUMERIC", "title", "TEXT")
 
 
-def main() -> None:
-    """Run the `backfill` row of `scripts/tools/bench-search`."""
-    parser = argparse.ArgumentParser(prog="scripts/tools/bench-search backfill", description=__doc__)
-    parser.add_argument("--count", type=int, default=1_000_000, help="the number of hashes")
-    try:
-        measure(parser.parse_args().count)
-    except BenchError as exc:
-        raise SystemExit(f"backfill: {exc}") from exc
-
-
-def measure(count: int) -> None:
-    """Print the longest wait during a backfill of ``count`` hashes, and that on an idle node."""
+def measure(count: int) -> Rows:
+    """Yield the longest wait during a backfill of ``count`` hashes, and that on an idle node."""
     cores = choose_cores(None, None)
     with running_server(server_kind("pycluster"), core=cores.server) as server, pinned_to_core(cores.load):
         with Connection(server.port) as connection:
@@ -44,10 +34,8 @@ def measure(count: int) -> None:
 
         wait_ms = longest_wait_ms(server.port, backfill)
         idle_wait_ms = longest_wait_ms(server.port, lambda: time.sleep(duration_s))
-    print(
-        f"backfill of {count:,} hashes: {duration_s:.1f} s, longest wait {wait_ms:.2f} ms "
-        f"({idle_wait_ms:.2f} ms on the idle node)"
-    )
+    metrics = {"time (s)": duration_s, "longest wait (ms)": wait_ms, "the same when idle (ms)": idle_wait_ms}
+    yield own_row(f"backfill of {count:,} hashes", metrics)
 
 
 def _hash_commands(count: int) -> Iterator[bytes]:
@@ -73,7 +61,3 @@ def _index_stat(connection: Connection, name: bytes) -> int:
     if not isinstance(reply, list):
         raise BenchError(f"FT.INFO failed: {reply}")
     return int(reply[reply.index(name) + 1])
-
-
-if __name__ == "__main__":
-    main()

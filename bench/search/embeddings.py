@@ -5,18 +5,19 @@ import re
 import sysconfig
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeAlias
 
 import numpy as np
 import onnxruntime
 from huggingface_hub import hf_hub_download
-from numpy.typing import NDArray
 from tokenizers import Tokenizer
 
-Vectors: TypeAlias = NDArray[np.float32]
+from pycluster.bench.entry_point import log
+from pycluster.bench.errors import BenchError
+from pycluster.bench.search.corpus import DIMENSIONS, Vectors
+from pycluster.bench.servers import REPOSITORY_ROOT
 
 MODEL = "Xenova/all-MiniLM-L6-v2"
-DIMENSIONS = 384
+CACHE = REPOSITORY_ROOT / "build/bench-search/embeddings"
 # Embedding costs minutes, so the results are cached in parts, and an interrupted run resumes.
 PART_SIZE = 5_000
 BATCH_SIZE = 64
@@ -24,16 +25,16 @@ BATCH_SIZE = 64
 PHRASE = re.compile(r"\b[A-Za-z][a-z]+(?: [a-z]+){3}\b")
 
 
-def load(count: int, cache: Path) -> Vectors:
-    """Return ``count`` distinct unit vectors, and compute those that the folder ``cache`` lacks."""
-    cache.mkdir(parents=True, exist_ok=True)
-    parts = {start: cache / f"part-{start}.npy" for start in range(0, count, PART_SIZE)}
+def load(count: int) -> Vectors:
+    """Return ``count`` distinct unit vectors, and compute those that `CACHE` lacks."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    parts = {start: CACHE / f"part-{start}.npy" for start in range(0, count, PART_SIZE)}
     if missing := {start: path for start, path in parts.items() if not path.exists()}:
         texts, embed = phrases(), embedder()
         if len(texts) < len(parts) * PART_SIZE:
-            raise SystemExit(f"this Python installation has only {len(texts)} phrases: use a smaller --count")
+            raise BenchError(f"this Python installation has only {len(texts)} phrases: use a smaller --count")
         for start, path in missing.items():
-            print(f"embedding phrases {start:,} to {start + PART_SIZE:,} of {count:,}", flush=True)
+            log(f"embedding phrases {start:,} to {start + PART_SIZE:,} of {count:,}")
             partial = path.with_suffix(".partial.npy")
             np.save(partial, embed(texts[start : start + PART_SIZE]))
             partial.rename(path)
@@ -41,10 +42,9 @@ def load(count: int, cache: Path) -> Vectors:
 
 
 def phrases() -> list[str]:
-    """The distinct phrases in the standard library and the installed packages, in a fixed random order."""
+    """The distinct phrases in the standard library and the benchmark's libraries, in a fixed random order."""
     found: set[str] = set()
-    for folder in ("stdlib", "purelib"):
-        root = Path(sysconfig.get_path(folder))
+    for root in (Path(sysconfig.get_path("stdlib")), Path(onnxruntime.__file__).parents[1]):
         for path in root.rglob("*.py"):
             if "site-packages" not in path.relative_to(root).parts:
                 found.update(phrase.lower() for phrase in PHRASE.findall(path.read_text(errors="replace")))

@@ -1,4 +1,4 @@
-"""A small run of the benchmark behind `scripts/tools/bench-scale`."""
+"""A small run of the benchmark behind `scripts/bench scale`."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-//! Runs this crate's side of `scripts/tools/bench-search`, which alternates between it and other libraries.
+//! Runs this crate's side of `scripts/bench search`, which alternates between it and other libraries.
 //!
 //! Usage: `bench_worker FILE DIMENSIONS flat|hnsw`. The file holds `FLOAT32` vectors. Each line of input is a
 //! command followed by numbers, and each line of output has the numbers of one reply. Times are nanoseconds of

@@ -1,4 +1,4 @@
-//! The quality of graph searches. `scripts/tools/bench-search` measures it on real embeddings.
+//! The quality of graph searches. `scripts/bench search` measures it on real embeddings.
 
 use super::*;
 
