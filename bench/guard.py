@@ -50,6 +50,7 @@ LIMITS_PERCENT = {
     "ports-set-p16": 10.0,
     "ports-open-20k": 10.0,
     "ports-open-50k": 10.0,
+    "ports-exchange-get-expire": 10.0,
     **{benchmark.name: 10.0 for benchmark in DJANGO_BENCHMARKS},
 }
 """The most important benchmarks, with the allowed increase in cost per operation for each."""

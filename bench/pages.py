@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from pycluster.bench.chart import draw_chart
+from pycluster.bench.definitions.exchanges import EXCHANGE_BENCHMARKS
 from pycluster.bench.definitions.kinds.metrics import FLOOR_SERVER
-from pycluster.bench.definitions.kinds.ports import PORT_KINDS, port_metric_name
+from pycluster.bench.definitions.kinds.ports import PORT_KINDS, PROXY_PORT_KINDS, port_metric_name
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import Estimate
 from pycluster.bench.published_runs import Published, PublishedMetric, PublishedRun
@@ -31,7 +32,7 @@ class Summary:
     rows: Mapping[str, str]
 
 
-PORTS, CPU, FLOOR = "ports", "cpu-per-operation", "floor-server"
+PORTS, EXCHANGES, CPU, FLOOR = "ports", "exchanges", "cpu-per-operation", "floor-server"
 FLOOR_ROWS = {"get-100-p1": "without a pipeline", "get-100-p16": "with a pipeline of 16"}
 PORTS_ROWS = {
     "ports-redis-py: time": "Time of a redis-py GET",
@@ -52,6 +53,7 @@ PORTS_ROWS = {
     "ports-memory: data per GB": "Data per GB of RAM",
 }
 """The label of each metric that is measured at every kind of port, by ``NAME: METRIC``."""
+EXCHANGE_ROWS = {f"{each.name}: cpu per op": each.title for each in EXCHANGE_BENCHMARKS}
 # Keyed by the name of the generated block, which is also the name of the chart's file.
 SUMMARIES = {
     CPU: Summary(
@@ -116,7 +118,8 @@ def render(published: Published, sections: str, page: str) -> dict[str, str]:
     files = {RESULTS: _report(published, sections)}
     # A metric records the value of the first peer only.
     valkey_runs = [run for run in published.runs if run.peers and run.peers[0].startswith(VALKEY)]
-    page = replace_block(PAGE, page, PORTS, _ports_table(valkey_runs))
+    page = replace_block(PAGE, page, PORTS, _ports_table(valkey_runs, PORTS_ROWS, PORT_KINDS))
+    page = replace_block(PAGE, page, EXCHANGES, _ports_table(valkey_runs, EXCHANGE_ROWS, PROXY_PORT_KINDS))
     page = replace_block(PAGE, page, FLOOR, _floor_sentence(published.runs))
     for name, summary in SUMMARIES.items():
         found = list(_select((published.headline,) if name == CPU else published.runs, summary.rows))
@@ -195,19 +198,19 @@ def _summary_table(found: Sequence[_Selected]) -> str:
     return _captioned_table(["Case", "pycluster", "Ratio to Valkey"], lines, found)
 
 
-def _ports_table(runs: Sequence[PublishedRun]) -> str:
+def _ports_table(runs: Sequence[PublishedRun], rows: Mapping[str, str], ports: Sequence[str]) -> str:
     """Render Valkey's value and the ratio at each kind of port, and list the rows that are too noisy."""
     lines, used, omitted = list[list[str]](), list[_Selected](), list[str]()
-    for key, label in PORTS_ROWS.items():
-        found = list(_select(runs, {port_metric_name(key, port): port for port in PORT_KINDS}))
+    for key, label in rows.items():
+        found = list(_select(runs, {port_metric_name(key, port): port for port in ports}))
         ratios = {port: ratio for port, _, metric in found if (ratio := metric.ratio_to(VALKEY))}
         if any(ratio.high > SPREAD_MAX * ratio.low for ratio in ratios.values()):
             omitted.append(label)
         elif ratios:
-            cells = (format_estimate(ratios.get(port), is_ratio=True) for port in PORT_KINDS)
+            cells = (format_estimate(ratios.get(port), is_ratio=True) for port in ports)
             lines.append([label, _peer_value(found[0][2]), *cells])
             used.append(found[0])
-    headings = ["Measurement", "Valkey", *(port.capitalize() for port in PORT_KINDS)]
+    headings = ["Measurement", "Valkey", *(port.capitalize() for port in ports)]
     table = _captioned_table(headings, lines, used)
     if not omitted:
         return table

@@ -2,11 +2,13 @@
 
 import os
 
+import attrs
 import psutil
 import pytest
 
+from pycluster.bench.definitions.exchanges import EXCHANGE_BENCHMARKS
 from pycluster.bench.fill import fill
-from pycluster.bench.runners.cluster.ports import running_deployment
+from pycluster.bench.runners.cluster.ports import ports_laps, running_deployment
 from pycluster.bench.servers import info, server_kind, wait_for
 
 pytestmark = pytest.mark.extended
@@ -30,3 +32,12 @@ def test_deployment_pins_every_process_and_counts_its_memory_once() -> None:
         )
         # The primary and its replica hold one copy each. Their memory holders would make it four.
         assert 1.8 < (deployment.pss_bytes() - before_bytes) / payload_bytes < 3.9
+
+
+@pytest.mark.parametrize("server", ["pycluster", "valkey"])
+def test_every_exchange_is_accepted_and_reports_its_metrics(server: str) -> None:
+    with running_deployment(server_kind(server)) as deployment:
+        for benchmark in EXCHANGE_BENCHMARKS:
+            with ports_laps(attrs.evolve(benchmark, lead_in_s=0, lap_s=0.01), deployment) as lap:
+                measured = lap(0)
+            assert all(measured[metric.name] > 0 for metric in benchmark.figures), benchmark.name

@@ -41,8 +41,6 @@ from pycluster.bench.wire import Connection, encode, execute
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 SHARDED_NODES, NODES_PER_PORT = 6, 2
-LEAD_IN_S = 0.25
-"""Unmeasured load before each lap, during which the proxy moves busy clients to shared links."""
 LAG_MAX_S = 60.0
 """A high limit, so that an overloaded server shows a lower throughput instead of skipped operations."""
 STARTUP_S = 5.0
@@ -107,6 +105,7 @@ def running_deployment(
 @contextlib.contextmanager
 def ports_laps(benchmark: PortsLoad, deployment: Deployment) -> Iterator[Lap]:
     """Write the benchmark's keys, and yield a lap that loads each port in turn."""
+    deployment = attrs.evolve(deployment, ports={kind: deployment.ports[kind] for kind in benchmark.ports})
     with contextlib.ExitStack() as stack:
         loads = {
             port: _connect(stack, benchmark, deployment, port) for port in set(deployment.ports.values())
@@ -114,7 +113,7 @@ def ports_laps(benchmark: PortsLoad, deployment: Deployment) -> Iterator[Lap]:
         deployment.wait_until_idle()
 
         def measure(port: int) -> Measurements:
-            lead_in_end = time.monotonic() + LEAD_IN_S
+            lead_in_end = time.monotonic() + benchmark.lead_in_s
             while time.monotonic() < lead_in_end:
                 loads[port]()
             measurements = loads[port]()
@@ -163,7 +162,14 @@ def _connect(
     stack: contextlib.ExitStack, benchmark: PortsLoad, deployment: Deployment, port: int
 ) -> Callable[[], Measurements]:
     """Write the keys, and return a function that runs the load on ``port`` for ``lap_s``."""
+    if benchmark.pipelines:
+        # The keys of earlier rows would determine the cost of KEYS.
+        execute(port, ("FLUSHALL",))
     _fill(benchmark, deployment, port, benchmark.keys)
+    if benchmark.pipelines:
+        requests = [(b"".join(map(encode, pipeline)), len(pipeline)) for pipeline in benchmark.pipelines]
+        exchange = partial(_exchange, stack.enter_context(Connection(port)), requests)
+        return partial(_repeat, exchange, deployment, benchmark.lap_s)
     cluster = deployment.needs_cluster_client(port)
     if cluster and benchmark.keys == 1:
         # A cluster client would open a connection to every primary.
@@ -173,9 +179,11 @@ def _connect(
         import redis
 
         client = stack.enter_context(redis.Redis("127.0.0.1", port))
-        return partial(_repeat, partial(client.get, KEY), deployment, benchmark.lap_s)
+        return partial(_repeat, partial(_check_get, partial(client.get, KEY)), deployment, benchmark.lap_s)
     if benchmark.client == "reconnecting":
-        return partial(_repeat, partial(_connect_and_get, port), deployment, benchmark.lap_s)
+        return partial(
+            _repeat, partial(_check_get, partial(_connect_and_get, port)), deployment, benchmark.lap_s
+        )
     return connect_load(
         port,
         deployment.members,
@@ -194,16 +202,30 @@ def _connect(
     )
 
 
-def _repeat(get: Callable[[], object], deployment: Deployment, duration_s: float) -> Measurements:
-    """Call ``get`` for ``duration_s``. Return the mean time and server CPU time per call, in microseconds."""
+def _repeat(operation: Callable[[], None], deployment: Deployment, duration_s: float) -> Measurements:
+    """Call ``operation`` for ``duration_s``. Return its rate, and its mean times in microseconds."""
     before_ns = sum(processes.cpu_ns(member.pid) for member in deployment.members)
     start, calls, elapsed_s = time.monotonic(), 0, 0.0
     while elapsed_s < duration_s:
-        if not isinstance(reply := get(), bytes):
-            raise BenchError(f"GET {KEY} returned {reply!r} instead of the value")
+        operation()
         calls, elapsed_s = calls + 1, time.monotonic() - start
     used_ns = sum(processes.cpu_ns(member.pid) for member in deployment.members) - before_ns
-    return {"time": elapsed_s / calls * 1e6, "cpu per op": used_ns / calls / 1_000}
+    return {
+        "time": elapsed_s / calls * 1e6,
+        "cpu per op": used_ns / calls / 1_000,
+        "throughput": calls / elapsed_s,
+    }
+
+
+def _exchange(connection: Connection, requests: Sequence[tuple[bytes, int]]) -> None:
+    for request, replies in requests:
+        connection.send(request)
+        connection.receive(replies)
+
+
+def _check_get(get: Callable[[], object]) -> None:
+    if not isinstance(reply := get(), bytes):
+        raise BenchError(f"GET {KEY} returned {reply!r} instead of the value")
 
 
 def _connect_and_get(port: int) -> object:

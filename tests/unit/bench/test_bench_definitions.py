@@ -5,7 +5,7 @@ import pytest
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, SteadyLoad
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
-from pycluster.bench.pages import PORTS_ROWS, SUMMARIES
+from pycluster.bench.pages import EXCHANGE_ROWS, PORTS_ROWS, SUMMARIES
 from pycluster.bench.runners.deployments import DeploymentLoad
 from pycluster.bench.runners.measure import LAP_RUNNERS, PINNED_RUNNERS, UNPINNED_RUNNERS
 
@@ -63,6 +63,7 @@ def test_report_lists_existing_benchmarks_once() -> None:
 def test_summary_measures_exactly_the_rows_of_the_generated_tables() -> None:
     keys = [
         *PORTS_ROWS,
+        *EXCHANGE_ROWS,
         *(key for summary in SUMMARIES.values() for key in summary.rows),
     ]
     measured = sorted(name for stage in SUMMARY_STAGES for name in stage.rows)
