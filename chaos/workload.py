@@ -121,7 +121,7 @@ class Workload:
         with self._connect() as cluster:
             for first in range(0, len(keys), READ_BATCH_SIZE):
                 batch = keys[first : first + READ_BATCH_SIZE]
-                begin, values = time.monotonic(), retry(partial(_read, cluster, batch))
+                begin, values = time.monotonic(), retry(partial(read_keys, cluster, batch))
                 for key, value in zip(batch, values, strict=True):
                     last[key] = value
                     read = Operation(begin=begin, end=time.monotonic(), is_write=False, value=value)
@@ -176,7 +176,8 @@ def retry(attempt: Callable[[], T]) -> T:
     return retry_on((ClusterError,), attempt, RETRY_TIMEOUT_S)
 
 
-def _read(cluster: Cluster[str], keys: Sequence[str]) -> list[str | None]:
+def read_keys(cluster: Cluster[str], keys: Sequence[str]) -> list[str | None]:
+    """Read keys of any slots in one pipeline."""
     with cluster.pipeline() as pipeline:
         for key in keys:
             pipeline.get(key)

@@ -91,7 +91,7 @@ def test_supervisor_as_pid_1_reaps_orphans(command_line: CommandLine) -> None:
     with running(
         ["prlimit", "--nofile=512:", *CONTAINER, *pycluster(), *args, "--dir", str(command_line.path)]
     ) as container:
-        wait_until(lambda: command_line.run("status").returncode == 0, "the cluster's startup")
+        command_line.wait_until_healthy("the cluster's startup")
         [supervisor] = children(container.pid)
         [fork_server] = children(supervisor)
         orphans = children(fork_server).keys()

@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 from differential.server import start_subject
-from support.command_line import COMMAND_TIMEOUT_S
+from support.backups import output_of
 from support.following_import import following_import
-from support.forked_commands import run_command
 from support.real_server import server
 from support.redis88 import redis_88_program
 
@@ -46,12 +45,6 @@ def redis(tmp_path: Path) -> Iterator[Cluster[bytes]]:
         yield client
 
 
-def run(*args: object, status: int = 0) -> str:
-    done = run_command([str(arg) for arg in args], timeout_s=COMMAND_TIMEOUT_S)
-    assert done.returncode == status, done.stdout + done.stderr
-    return str(done.stdout + done.stderr)
-
-
 def add_vectors(client: Cluster[bytes], numbers: range) -> None:
     for number in numbers:
         client.vset().vadd("vectors", [number, 10, 1], f"e{number}", attributes={"n": number})
@@ -86,11 +79,11 @@ def answers(client: Cluster[bytes]) -> list[Any]:
 def test_redis_file_survives_restore_backup_and_import(
     cluster: LocalCluster, source: Any, target: Any, tmp_path: Path
 ) -> None:
-    run("restore", REDIS_SKETCHES, "--to", source.primaries[0])
+    output_of("restore", REDIS_SKETCHES, "--to", source.primaries[0])
     assert source.topk().list("top")[0] == b"item:39"
     add_items(source, range(1, 30))
-    run("backup", tmp_path / "backup", "--from", source.primaries[0])
-    run("restore", tmp_path / "backup", "--to", target.primaries[0])
+    output_of("backup", tmp_path / "backup", "--from", source.primaries[0])
+    output_of("restore", tmp_path / "backup", "--to", target.primaries[0])
     assert answers(target) == answers(source)
 
     target.flushall()
@@ -134,6 +127,6 @@ def test_import_names_unsupported_keys_before_it_copies(
     with Cluster(*redis.primaries[0], database=3) as other:
         other.execute("ARSET", "second", 0, "value")
     for options in ((), ("--plain-port", cluster.status().redis_ports[0])):
-        output = run("import", redis.primaries[0], "--dir", cluster.directory, *options, status=1)
+        output = output_of("import", redis.primaries[0], "--dir", cluster.directory, *options, status=1)
         assert "arrays (type array): 'first', 'second' in database 3" in output
     assert (target.dbsize(), redis.execute("INFO", "stats").count(b"sync_full:0")) == (0, 1)

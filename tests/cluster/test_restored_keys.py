@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 import redis
 from client_servers.django_backend import url
-from support.command_line import COMMAND_TIMEOUT_S
-from support.forked_commands import run_command
+from support.backups import output_of
 
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock, SemanticCache, SpreadKeys
@@ -44,9 +43,7 @@ def plain(cluster: LocalCluster) -> Iterator[Any]:
 
 
 def run(cluster: LocalCluster, *args: object, status: int = 0) -> str:
-    done = run_command([*map(str, args), "--dir", str(cluster.directory)], timeout_s=COMMAND_TIMEOUT_S)
-    assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout + done.stderr
+    return output_of(*args, "--dir", cluster.directory, status=status)
 
 
 def restore(cluster: LocalCluster, *args: object) -> str:

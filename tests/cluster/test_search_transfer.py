@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 from differential.server import oracle_binary, start_subject
-from support.command_line import COMMAND_TIMEOUT_S
+from support.backups import output_of
 from support.following_import import following_import
-from support.forked_commands import run_command
 from support.real_server import server
 
 from pycluster.client import Cluster
@@ -61,12 +60,6 @@ def standalone(node: Any) -> Iterator[Cluster[bytes]]:
     yield from connect_empty(f"redis://127.0.0.1:{node.port}")
 
 
-def run(*args: object, status: int = 0) -> str:
-    done = run_command([str(arg) for arg in args], timeout_s=COMMAND_TIMEOUT_S)
-    assert done.returncode == status, done.stdout + done.stderr
-    return str(done.stdout + done.stderr)
-
-
 def address(client: Cluster[bytes]) -> str:
     return str(client.primaries[0])
 
@@ -94,17 +87,17 @@ def assert_copied(source: Cluster[bytes], target: Cluster[bytes]) -> None:
 
 def test_backup_restores_into_more_and_fewer_shards(standalone: Any, sharded: Any, tmp_path: Path) -> None:
     fill(standalone)
-    run("backup", tmp_path / "one", "--from", address(standalone))
+    output_of("backup", tmp_path / "one", "--from", address(standalone))
     restore = ("restore", tmp_path / "one", "--to", address(sharded))
-    assert "search indexes would be restored: notes" in run(*restore, "--dry-run")
+    assert "search indexes would be restored: notes" in output_of(*restore, "--dry-run")
     assert sharded.ft().list_indexes() == []
-    assert "search indexes restored: notes" in run(*restore)
+    assert "search indexes restored: notes" in output_of(*restore)
     assert_copied(standalone, sharded)
 
-    run("backup", tmp_path / "two", "--from", address(sharded))
+    output_of("backup", tmp_path / "two", "--from", address(sharded))
     # The flush drops the indexes later than the backup defined them, which must not prevent their restore.
     standalone.flushall()
-    run("restore", tmp_path / "two", "--to", address(standalone))
+    output_of("restore", tmp_path / "two", "--to", address(standalone))
     assert_copied(sharded, standalone)
     assert standalone.ft("staff").search("*").total == KEYS
 
@@ -113,34 +106,34 @@ def test_rdb_file_overwrites_an_index_only_with_replace(node: Any, standalone: A
     fill(standalone)
     standalone.execute("SAVE")
     restore = ("restore", Path(standalone.config_get("dir")["dir"]) / "dump.rdb", "--to", address(sharded))
-    run(*restore, "--match", "person:*")
+    output_of(*restore, "--match", "person:*")
     assert sharded.ft().list_indexes() == []
     sharded.execute("FT.CREATE", "people", "SCHEMA", "other", "TAG")
     sharded.ft("people").aliasadd("own")
-    assert "keeps its own search index 'people'" in run(*restore, "--missing")
-    run(*restore, "--replace")
+    assert "keeps its own search index 'people'" in output_of(*restore, "--missing")
+    output_of(*restore, "--replace")
     assert_copied(standalone, sharded)
     assert sharded.ft("own").search("@age:[0 0]").total == 1
 
 
 def test_dry_run_reports_the_same_indexes_and_aliases_as_the_restore(standalone: Any, tmp_path: Path) -> None:
     fill(standalone)
-    run("backup", tmp_path / "backup", "--from", address(standalone))
+    output_of("backup", tmp_path / "backup", "--from", address(standalone))
     standalone.execute("FT.ALTER", "notes", "SCHEMA", "ADD", "extra", "TAG")
     standalone.ft("notes").aliasupdate("staff")
     restore = ("restore", tmp_path / "backup", "--to", address(standalone), "--replace")
-    dry_run = run(*restore, "--dry-run")
-    for output in (dry_run.replace("would be ", ""), run(*restore)):
+    dry_run = output_of(*restore, "--dry-run")
+    for output in (dry_run.replace("would be ", ""), output_of(*restore)):
         assert "search indexes restored: notes\nindex aliases restored: staff -> people\n" in output
 
 
 def test_restore_names_the_indexes_that_the_target_rejects(standalone: Any, tmp_path: Path) -> None:
     standalone.execute("FT.CREATE", *INDEXES[1].split())
     standalone.hset("note:1", "body", "text")
-    run("backup", tmp_path / "backup", "--from", address(standalone))
+    output_of("backup", tmp_path / "backup", "--from", address(standalone))
     with server(str(oracle_binary()), tmp_path) as valkey:
         port = valkey.get_connection_kwargs()["port"]
-        output = run("restore", tmp_path / "backup", "--to", f"127.0.0.1:{port}", status=1)
+        output = output_of("restore", tmp_path / "backup", "--to", f"127.0.0.1:{port}", status=1)
         assert "search index 'notes' was not copied: the target rejected it" in output
         assert valkey.hget("note:1", "body") == b"text"
 
@@ -166,21 +159,21 @@ def test_import_follows_documents_and_definitions(
 
 def test_import_from_a_sharded_source(standalone: Any, sharded: Any) -> None:
     fill(sharded)
-    assert "search indexes were copied" in run("import", address(sharded), "--to", address(standalone))
+    assert "search indexes were copied" in output_of("import", address(sharded), "--to", address(standalone))
     assert_copied(sharded, standalone)
 
 
 def test_import_into_a_plain_port(cluster: LocalCluster, standalone: Any, plain: Any) -> None:
     fill(standalone)
     port = cluster.status().redis_ports[0]
-    output = run("import", address(standalone), "--plain-port", port, "--dir", cluster.directory)
+    output = output_of("import", address(standalone), "--plain-port", port, "--dir", cluster.directory)
     assert "search indexes were copied: notes, people" in output
     assert_copied(standalone, plain)
 
 
 def test_import_rejects_a_proxy_port(pycluster_proxy_cluster: LocalCluster, standalone: Any) -> None:
     host, port = pycluster_proxy_cluster.proxy_address
-    output = run("import", f"{host}:{port}", "--to", address(standalone), status=1)
+    output = output_of("import", f"{host}:{port}", "--to", address(standalone), status=1)
     assert "the source is a proxy port" in output
 
 
@@ -190,10 +183,10 @@ def test_import_reads_definitions_with_ft_info_as_from_redis(standalone: Any, sh
         "ACL", "SETUSER", "importer", "on", ">secret", "~*", "+@all", "-ft._catalog", "-ft.info"
     )
     command = ("import", f"redis://importer:secret@{address(standalone)}", "--to", address(sharded))
-    output = run(*command, status=1)
+    output = output_of(*command, status=1)
     for name in ("notes", "people"):
         assert f"search index '{name}' was not copied: its definition cannot be read" in output
     assert sharded.dbsize() == 2 * KEYS
     standalone.execute("ACL", "SETUSER", "importer", "+ft.info")
-    run(*command, "--replace")
+    output_of(*command, "--replace")
     assert_copied(standalone, sharded)

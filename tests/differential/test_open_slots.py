@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 from client_servers.valkey import ValkeyCluster, send_command
+from differential.conversations import argv_of
 from differential.engines import Engines
-from differential.wire import Argv, Wire
+from differential.wire import Wire
 from support.waiting import wait_until
 
 MIGRATING_TAG, IMPORTING_TAG = "b", "c"
@@ -102,11 +103,6 @@ def replies(ports: Sequence[int]) -> dict[str, list[bytes]]:
             for frame in frames
         ]
     return results
-
-
-def argv_of(command: str) -> Argv:
-    """Split a command line into arguments. ``""`` stands for the empty string and ``_`` for a space."""
-    return tuple(b"" if word == '""' else word.replace("_", " ").encode() for word in command.split())
 
 
 def store(port: int, *keys: str) -> None:

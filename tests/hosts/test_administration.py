@@ -35,11 +35,11 @@ def test_administrative_commands_succeed_and_keep_the_data(hosts: tuple[Host, ..
     _add_shard(second, third, is_acknowledged=consistency == "acknowledged")
     _inspect(third)
     second.cli.succeed("restart", str(PORT + 1))
-    wait_until(lambda: second.cli.run("status").returncode == 0, "the restart")
+    second.cli.wait_until_healthy("the restart")
     # The primary has replicas on two other hosts, and is the last node of its host.
     removal = json.loads(first.cli.succeed("remove-node", str(PORT), "--json"))
     assert (removal["left"], len(removal["moved"])) == ([str(PORT)], 2)
-    wait_until(lambda: first.cli.run("status").returncode == 0, "the moved replicas are in sync")
+    first.cli.wait_until_healthy("the moved replicas are in sync")
     assert len(first.cli.status()["elsewhere"]) == 4
 
     first.cli.succeed("down")

@@ -49,7 +49,7 @@ def test_blocked_replication_triggers_failover_only_if_it_restores_writes(
             lambda: primaries.isdisjoint(shard.primary_id for shard in first.cluster_map.shards),
             "the failovers",
         )
-        wait_until(lambda: second.cli.run("status").returncode == 0, "the old primaries replicate")
+        second.cli.wait_until_healthy("the old primaries replicate")
         assert second.get("key") == "acknowledged"
         plain = second.connect(PLAIN_PORT)
         assert plain.get("key") == "plain"

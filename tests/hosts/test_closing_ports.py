@@ -73,7 +73,7 @@ def test_returning_host_replaces_the_nodes_of_a_reopened_port(hosts: tuple[Host,
 
     first.up(*script)
     wait_for_replicas(second, 2)
-    wait_until(lambda: first.cli.run("status").returncode == 0, "the returning host")
+    first.cli.wait_until_healthy("the returning host")
     assert_closed(first, 11211)
     assert execute(first, 6380, "GET key", database=7) == "value"
 
@@ -100,6 +100,6 @@ def test_next_supervisor_completes_an_interrupted_close(hosts: tuple[Host, ...])
     assert second.cli.config.ports
     up(second, "--detach")
     wait_until(lambda: not (first.cli.config.ports or second.cli.config.ports), "the removal")
-    wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+    second.cli.wait_until_healthy()
     for host in (first, second):
         assert_closed(host, 6379)

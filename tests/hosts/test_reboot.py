@@ -28,7 +28,7 @@ def test_hosts_start_one_after_the_other_after_a_power_cut(hosts: tuple[Host, ..
     assert first.set("key", "written without a quorum") != ""
     second.up()
     third.up()
-    wait_until(lambda: third.cli.run("status").returncode == 0, "a healthy cluster")
+    third.cli.wait_until_healthy()
     assert third.get("key") == "value"
     notes = json.loads(third.cli.run("doctor", "--json").stdout)["notes"]
     assert "lost-writes" in [each["kind"] for each in notes]

@@ -38,11 +38,11 @@ def test_cluster_survives_a_stale_host_rejoining_and_a_full_power_loss(
     for _ in range(2):
         # Each bus start raises the sequence numbers of its reports, and the other hosts remember them.
         _kill_bus(second)
-        wait_until(lambda: second.cli.run("status").returncode == 0, "the restarted bus to be accepted")
+        second.cli.wait_until_healthy("the restarted bus to be accepted")
     second.power_cut()
     state.write_bytes(old)
     second.cli.succeed("up", "--detach")
-    wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+    second.cli.wait_until_healthy()
     assert second.node().execute_command("CLUSTER", "FAILOVER")
     wait_until(lambda: second.set("key", "value") == "", "writes to be accepted")
     # The failover depends on this host's report, because no other host can see its node exit.

@@ -79,7 +79,7 @@ def test_witness_and_hosts_with_wildcard_addresses_are_renumbered(
                     follow_advice(second.cli, problem, ADDRESS=second.machine.address)
                 expected = {host.machine.address for host in hosts}
                 wait_until(lambda: {each.bus_host for each in first.cluster_map.hosts} == expected, "the map")
-                wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+                second.cli.wait_until_healthy()
                 wait_for_replicas(first, 1)
         finally:
             for machine in network.machines:

@@ -25,7 +25,7 @@ def test_loss_of_the_only_voter_leaves_the_cluster_read_only(lan: Lan, hosts: tu
     second.join(first)
     wait_for_replicas(first, 1)
     assert first.set("key", "before") == ""
-    wait_until(lambda: second.cli.run("status").returncode == 0, "a healthy cluster")
+    second.cli.wait_until_healthy()
     status = second.cli.succeed("status")
     assert f"{first.machine.address}:7000" in status
     assert "is the only voter" in status
@@ -97,7 +97,7 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
     wait_until(lambda: unreachable in first.cli.run("doctor").stdout, "doctor to report the witness")
     with _witness(third) as witness:
         wait_for_replicas(first, 1)
-        wait_until(lambda: third.cli.run("status").returncode == 0, "the witness's restart")
+        third.cli.wait_until_healthy("the witness's restart")
         with lan.isolate(first.machine):
             wait_until(lambda: second.set("key", "value") == "", "the failover to the second host")
             second.cli.succeed("recover", "--lost", first.machine.address, "--yes")

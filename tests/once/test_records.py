@@ -9,7 +9,7 @@ import redis
 from support.command_line import CommandLine, pycluster
 from support.ports import free_port
 from support.processes import running
-from support.real_server import server
+from support.real_server import server, wait_for_ping
 from support.waiting import wait_until
 
 from pycluster.client import Cluster, key_slot
@@ -19,13 +19,6 @@ from pycluster.supervisor import LocalCluster, LocalServer
 
 def new_session() -> str:
     return f"{int(time.time() * 1_000):012x}7{uuid.uuid4().hex[:19]}"
-
-
-def is_ready(client) -> bool:
-    try:
-        return bool(client.ping())
-    except redis.ConnectionError:
-        return False
 
 
 @pytest.mark.extended
@@ -42,7 +35,7 @@ def test_records_survive_a_crash_and_redis_reads_the_files(tmp_path, options, pe
     command = [*pycluster(), "node", "--port", str(port), "--dir", str(tmp_path), *options]
     for _ in range(2):
         with running(command) as process, redis.Redis(port=port) as client:
-            wait_until(lambda: is_ready(client), "the node to start")
+            wait_for_ping(client)
             assert [client.execute_command(*once, number, 1, "INCR", "n") for number in (1, 2)] == [1, 2]
             assert client.get("n") == b"2"
             client.execute_command(persist)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import redis
 from planned.trial import Trial
-from support.waiting import wait_until
+from support.real_server import wait_for_ping
 
 KEYS = 2_000
 
@@ -27,14 +27,7 @@ def _source(port: int, folder: Path) -> Iterator[redis.Redis]:
     args = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
     with subprocess.Popen(args, stdout=subprocess.DEVNULL) as process, redis.Redis(port=port) as client:
         try:
-            wait_until(lambda: _responds_to_ping(client), "the Redis server's startup")
+            wait_for_ping(client)
             yield client
         finally:
             process.kill()
-
-
-def _responds_to_ping(client: redis.Redis) -> bool:
-    try:
-        return bool(client.ping())
-    except redis.ConnectionError:
-        return False

@@ -6,7 +6,6 @@ from planned.plans import Event, Plan
 from planned.states import STATES
 from planned.steps import STEPS
 from planned.trial import NoSuchNodeError, Trial
-from support.waiting import wait_until
 
 from pycluster.chaos.replicas.comparison import compare_cluster
 from pycluster.chaos.topology import Topology
@@ -48,7 +47,7 @@ def run_event(trial: Trial, event: Event) -> None:
         # An earlier event may have removed the node that this one needs.
         trial.log.append(str(exc))
     trial.writer.wait_until_writable()
-    wait_until(lambda: trial.cli.run("status").returncode == 0, f"a healthy cluster after {event}")
+    trial.cli.wait_until_healthy(f"a healthy cluster after {event}")
     with trial.writer.paused():
         lost = trial.writer.describe_losses()
         assert not lost or trial.accepts_loss, f"{event}: {lost}"

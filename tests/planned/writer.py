@@ -9,7 +9,7 @@ from functools import partial
 
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
-from pycluster.chaos.workload import retry
+from pycluster.chaos.workload import read_keys, retry
 from pycluster.client import Cluster, ClusterError
 
 PAUSE_S = 0.002
@@ -122,7 +122,7 @@ class Writer:
         keys = list(self._acknowledged)
         for first in range(0, len(keys), BATCH_SIZE):
             batch = keys[first : first + BATCH_SIZE]
-            yield from zip(batch, retry(partial(_read, cluster, batch)), strict=True)
+            yield from zip(batch, retry(partial(read_keys, cluster, batch)), strict=True)
 
     def _run(self) -> None:
         with self._connect() as cluster:
@@ -150,10 +150,3 @@ class Writer:
         else:
             self._acknowledged[key] = None if deleted else value
             self._success_streak += 1
-
-
-def _read(cluster: Cluster[str], keys: list[str]) -> list[str | None]:
-    with cluster.pipeline() as pipeline:
-        for key in keys:
-            pipeline.get(key)
-        return pipeline.execute()

@@ -16,5 +16,12 @@ def succeed(*args: str) -> str:
     return str(done.stdout)
 
 
+def output_of(*args: object, status: int = 0) -> str:
+    """Run a command, assert its exit status, and return its standard output and standard error."""
+    done = run(*map(str, args))
+    assert done.returncode == status, done.stdout + done.stderr
+    return str(done.stdout + done.stderr)
+
+
 def address(client: Any) -> str:
     return f"127.0.0.1:{client.connection_pool.connection_kwargs['port']}"

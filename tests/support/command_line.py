@@ -16,7 +16,7 @@ from typing import Any, Self
 import attrs
 from support.forked_commands import run_command
 from support.processes import kill_process, live_process
-from support.waiting import attempts_until_timeout
+from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.chaos.boot import record_holder
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -112,6 +112,10 @@ class CommandLine:
             if all(node["state"] != SILENT for node in fields["nodes"]):
                 break
         return fields
+
+    def wait_until_healthy(self, description: str = "a healthy cluster") -> None:
+        """Wait until `status` succeeds."""
+        wait_until(lambda: self.run("status").returncode == 0, description)
 
     def pids(self) -> dict[str, int]:
         """Return the pid of every node, by name."""

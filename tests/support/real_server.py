@@ -26,12 +26,17 @@ def server(binary: str, folder: Path, *options: str, password: str = "") -> Iter
         running(command, stdout=subprocess.DEVNULL),
         redis.Redis(port=port, password=password or None) as client,
     ):
-        wait_until(lambda: _responds_to_ping(client), "the server's startup")
+        wait_for_ping(client)
         yield client
 
 
-def _responds_to_ping(client: Any) -> bool:
-    try:
-        return bool(client.ping())
-    except redis.ConnectionError:
-        return False
+def wait_for_ping(client: Any) -> None:
+    """Wait until the server of a redis-py client has started."""
+
+    def responds() -> bool:
+        try:
+            return bool(client.ping())
+        except redis.ConnectionError:
+            return False
+
+    wait_until(responds, "the server's startup")

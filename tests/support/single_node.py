@@ -12,6 +12,7 @@ from typing import Any
 import redis
 from support.command_line import COMMAND_TIMEOUT_S
 from support.forked_commands import ForkedCommand
+from support.real_server import wait_for_ping
 from support.waiting import wait_until
 
 from pycluster.supervisor.monitoring.connections.exchange import log_in_blocking
@@ -38,19 +39,12 @@ def single_node_cluster(
     )
     try:
         client = redis.Redis(port=port, password=password or None, decode_responses=True)
-        wait_until(lambda: _responds_to_ping(client), "the node's startup")
+        wait_for_ping(client)
         wait_until(lambda: _is_listening(bus_port), "the bus port, which CLUSTER MEET needs")
         yield client
     finally:
         process.terminate()
         process.wait(COMMAND_TIMEOUT_S)
-
-
-def _responds_to_ping(client: Any) -> bool:
-    try:
-        return bool(client.ping())
-    except redis.ConnectionError:
-        return False
 
 
 def _is_listening(port: int) -> bool:
