@@ -13,7 +13,7 @@ from typing import Any, Final
 from pycluster.client.errors import ResponseError, UnexpectedReplyError
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import KeyReads, Request, SplitParts
+from pycluster.client.protocol.request import KeyReads, KeyUnlinks, Request, SplitParts
 
 CHUNK_COMMANDS_MAX: Final = 5_000
 CHUNK_BYTES_MAX: Final = 8 << 20
@@ -70,6 +70,11 @@ class FanOut:
             commands = accelerator.pack_each("GET", requests.keys)
             binary = range(len(commands)) if decodes else ()
             return cls(commands, requests.__getitem__, 0, access, binary)
+        if type(requests) is KeyUnlinks:
+            commands = accelerator.pack_each("UNLINK", requests.keys)
+            fan_out = cls(commands, requests.__getitem__, len(commands), WRITE)
+            fan_out.token_eligible = range(len(commands))
+            return fan_out
         commands, token_count, eligible, is_plain = accelerator.pack_chunk(requests, CHUNK_BYTES_MAX)
         if not is_plain and len(set(slots := commands.slots())) < len(slots):
             requests = _with_ordered_scripts(requests, slots)

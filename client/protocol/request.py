@@ -11,7 +11,7 @@ import functools
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, Generic, Protocol, TypeVar, overload
+from typing import Any, ClassVar, Final, Generic, Protocol, Self, TypeVar, overload
 
 import attrs
 
@@ -20,6 +20,7 @@ from pycluster.client.errors import InvalidCallError, UnexpectedReplyError, Usag
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import (
     IDEMPOTENT,
+    WRITE,
     Access,
     command_name,
 )
@@ -152,22 +153,36 @@ def packed_read(*args: Argument) -> PackedRead:
 
 
 @attrs.define(eq=False)
-class KeyReads(Sequence[Request[Any]]):
-    """One GET for each key, from its primary and with a binary reply. The requests are built lazily."""
+class KeyCommands(Sequence[Request[Any]]):
+    """One command for each key, at its primary and with a binary reply. The requests are built lazily."""
 
+    command: ClassVar[str]
+    access: ClassVar[Access]
     keys: list[str]
 
     @overload
     def __getitem__(self, index: int) -> Request[Any]: ...
     @overload
-    def __getitem__(self, index: slice) -> KeyReads: ...
-    def __getitem__(self, index: int | slice) -> Request[Any] | KeyReads:
+    def __getitem__(self, index: slice) -> Self: ...
+    def __getitem__(self, index: int | slice) -> Request[Any] | Self:
         if isinstance(index, slice):
-            return KeyReads(self.keys[index])
-        return Request(("GET", self.keys[index]), self.keys[index], IDEMPOTENT, None, True)
+            return type(self)(self.keys[index])
+        return Request((self.command, self.keys[index]), self.keys[index], self.access, None, True)
 
     def __len__(self) -> int:
         return len(self.keys)
+
+
+class KeyReads(KeyCommands):
+    """One GET for each key."""
+
+    command, access = "GET", IDEMPOTENT
+
+
+class KeyUnlinks(KeyCommands):
+    """One UNLINK for each key, because one with several keys fails while their slot migrates key by key."""
+
+    command, access = "UNLINK", WRITE
 
 
 @attrs.define(eq=False)
