@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import importlib
 from typing import TYPE_CHECKING, Any, Final
 
-from pycluster.client.forks import defer_forks
+from pycluster.client.lazy_exports import load_export
 
 if TYPE_CHECKING:
     from pycluster.client.address import Address
@@ -154,6 +153,7 @@ __all__ = [
 ]
 
 _MODULE_BY_NAME: Final = {
+    **dict.fromkeys(__all__, "errors"),
     "Address": "address",
     "AsyncCluster": "async_cluster",
     "AsyncDedicatedConnection": "connections.async_dedicated",
@@ -181,26 +181,15 @@ _MODULE_BY_NAME: Final = {
     "UnreadableValueError": "patterns.errors",
     "WriteBehindError": "patterns.errors",
 }
-"""The submodule that defines each exported name; names not listed here come from ``errors``.
+"""The submodule that defines each exported name.
 
 Submodules are imported on first use. A blocking program does not need the async client, whose import takes
 longer than many CLI commands take to run.
 """
 
 
-@defer_forks()
 def __getattr__(name: str) -> Any:
-    if name.startswith("__"):
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if name in __all__:
-        value = getattr(importlib.import_module(f"{__name__}.{_MODULE_BY_NAME.get(name, 'errors')}"), name)
-    else:
-        try:
-            value = importlib.import_module(f"{__name__}.{name}")
-        except ModuleNotFoundError:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}") from None
-    globals()[name] = value
-    return value
+    return load_export(globals(), name, _MODULE_BY_NAME)
 
 
 def __dir__() -> list[str]:

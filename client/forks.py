@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import _thread
 import contextlib
+import importlib
 import logging  # noqa: F401  # its fork handler must run after ours, because imports need the lock it takes
 import mmap
 import os
@@ -142,6 +143,14 @@ def defer_forks() -> Iterator[None]:
         yield
     finally:
         _blocks.pop(block, None)
+
+
+def preload_for_c_forks(*modules: str) -> None:
+    """Import a caller's lazy modules now under uWSGI, whose forks :func:`defer_forks` cannot delay."""
+    if "uwsgi" in sys.modules:
+        with defer_forks():
+            for name in modules:
+                importlib.import_module(f"pycluster.client.{name}")
 
 
 def _wait_for_blocks() -> None:

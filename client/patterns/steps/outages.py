@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar, get_args
 
 import attrs
 
-from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterDownError, ClusterError, UsageError
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
@@ -18,12 +16,16 @@ from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.outages import assess_failure
 
+if TYPE_CHECKING:
+    from pycluster.client.async_cluster import AsyncCluster
+    from pycluster.client.cluster import Cluster
+
 log: Final = logging.getLogger(__name__)
 
 InOutage: TypeAlias = Literal["raise", "allow", "refuse"]
 """The behaviour during an outage: raise the error, fail open, or fail closed."""
 
-AnyCluster: TypeAlias = Cluster[Any] | AsyncCluster[Any]
+AnyCluster: TypeAlias = "Cluster[Any] | AsyncCluster[Any]"
 
 R = TypeVar("R")
 

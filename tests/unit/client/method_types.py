@@ -47,7 +47,7 @@ def _families(importer: str = "methods") -> Iterator[tuple[str, ast.Module]]:
 def _namespace_methods(flavour: str) -> Iterator[str]:
     """Render the methods that return a family of commands."""
     for method in ast.walk(ast.parse((COMMANDS / "methods.py").read_text())):
-        if isinstance(method, ast.FunctionDef):
+        if isinstance(method, ast.FunctionDef) and not method.name.startswith("_"):
             method.returns = ast.parse(f"_{flavour}{NAMESPACES[method.name]}[V]", mode="eval").body
             method.body = method.body[:1]
             yield "".join(f"    {line}\n" for line in ast.unparse(method).splitlines())
