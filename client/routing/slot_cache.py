@@ -104,11 +104,14 @@ class SlotCache:
     sharded: bool = True
     shards: list[Shard | None] = attrs.field(factory=lambda: [None] * SLOT_COUNT, init=False)
     _by_primary: dict[Address, Shard] = attrs.field(factory=dict, init=False)
+    _first_slots: dict[Address, int] = attrs.field(factory=dict, init=False)
+    """The first slot of each primary when the table was loaded."""
 
     def replace(self, ranges: Iterable[SlotRange]) -> None:
         """Replace the table. Ranges whose node has an unknown address keep their previous entries."""
         shards: list[Shard | None] = [None] * SLOT_COUNT
         by_primary: dict[Address, Shard] = {}
+        first_slots: dict[Address, int] = {}
         for slot_range in ranges:
             if slot_range.shard is None:
                 previous = self.shards[slot_range.start : slot_range.end + 1]
@@ -118,7 +121,10 @@ class SlotCache:
                 shards[slot_range.start : slot_range.end + 1] = [slot_range.shard] * (
                     slot_range.end + 1 - slot_range.start
                 )
-                by_primary[slot_range.shard.primary] = slot_range.shard
+                primary = slot_range.shard.primary
+                by_primary[primary] = slot_range.shard
+                first_slots[primary] = min(slot_range.start, first_slots.get(primary, SLOT_COUNT))
+        self._first_slots = first_slots
         self.shards, self._by_primary, self.sharded, self.loaded = shards, by_primary, True, True
 
     def replace_with_standalone(self, address: Address) -> None:
@@ -148,14 +154,9 @@ class SlotCache:
 
     def any_slot_of(self, primary: Address) -> int | None:
         """Return one slot that ``primary`` serves, or None if it serves none."""
-        return next(
-            (
-                slot
-                for slot, shard in enumerate(self.shards)
-                if shard is not None and shard.primary == primary
-            ),
-            None,
-        )
+        if self.primary(first := self._first_slots.get(primary, 0)) == primary:
+            return first
+        return next((slot for slot in range(SLOT_COUNT) if self.primary(slot) == primary), None)
 
     def group_by_primary(self, commands: accelerator.PackedCommands) -> dict[Address | None, list[int]]:
         """Group the commands' positions by primary, or under None if there is no slot or known node."""

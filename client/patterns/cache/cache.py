@@ -25,8 +25,8 @@ from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, na
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
+from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.cache.store import Store
-from pycluster.client.patterns.cache.switch import is_switched_off
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.freshness.loads import process_loads

@@ -13,11 +13,12 @@ from typing import Any, Final, TypeAlias
 
 import attrs
 
-from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.errors import ClusterError
 from pycluster.client.events import StaleHit
 from pycluster.client.patterns.cache.holders import can_abort_transaction, may_hold_connection, running_loader
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.read_through import ReadThrough
+from pycluster.client.patterns.cache.settings import validate_share
 from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
@@ -56,13 +57,6 @@ class _VerifyingLoad(Load):
 
 class _InconclusiveError(Exception):
     """A hit cannot be verified. The message gives the reason."""
-
-
-def validate_share(share: float) -> float:
-    """Return the ``verify_hits`` setting. Raises UsageError."""
-    if not isinstance(share, (int, float)) or not 0 <= share <= 1:
-        raise UsageError(f"verify_hits must be a number from 0 to 1, got {share!r}")
-    return share
 
 
 class HitVerifier:

@@ -17,6 +17,7 @@ anyone who can write to the cache can execute code in your application, so it is
 from django.core.cache.backends.dummy import DummyCache
 from django.core.cache.backends.locmem import LocMemCache
 
+from pycluster.client.forks import preload_for_c_forks
 from pycluster.client.patterns.django.cache import ClusterCache
 from pycluster.client.patterns.django.other_backends import add_disabled_methods
 
@@ -24,3 +25,7 @@ __all__ = ["ClusterCache"]
 
 add_disabled_methods(DummyCache)
 add_disabled_methods(LocMemCache)
+preload_for_c_forks(
+    *("patterns.cache.async_cache", "patterns.cache.cache"),
+    *("patterns.django.cached", "patterns.django.lock", "patterns.django.near"),
+)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from django.conf import settings as site
 from django.core.cache.backends.base import (
@@ -14,26 +14,30 @@ from django.core.cache.backends.base import (
     default_key_func,
 )
 
-from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
-from pycluster.client.patterns.cache.switch import is_switched_off
+from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.django.arguments import to_seconds
+from pycluster.client.patterns.django.clear_script import clear_by_script
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
     KEY_MARKER,
     KeyPattern,
+    default_key_pattern,
     escape_glob,
     infer_hashed_key_pattern,
     infer_key_pattern,
 )
 from pycluster.client.patterns.django.options import parse_options, parse_text, split_location
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.keys import key_text
-from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
+from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.outages import assess_failure
+
+if TYPE_CHECKING:
+    from pycluster.client.async_cluster import AsyncCluster
+    from pycluster.client.cluster import Cluster
+    from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
 R = TypeVar("R")
 
@@ -142,17 +146,33 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     def _make_full_keys(self, keys: Iterable[Any], version: int | None) -> dict[str, Any]:
         """Map the full name of each key to the key."""
-        if (
-            self.key_func is not default_key_func
-            or getattr(self.make_key, "__func__", None) is not _MAKE_KEY
-            or getattr(self.make_and_validate_key, "__func__", None) is not _MAKE_AND_VALIDATE_KEY
-        ):
+        if not self._has_default_keys():
             return {self.make_and_validate_key(key, version=version): key for key in keys}
         prefix = self.make_key("", version)
         names = {f"{prefix}{key!s}": key for key in keys}
-        for name in names:
-            self.validate_key(name)
+        if (
+            getattr(self.validate_key, "__func__", None) is not Backend.validate_key
+            or " " in (joined := "".join(names))
+            or not joined.isprintable()
+            or max(map(len, names), default=0) > MEMCACHE_MAX_KEY_LENGTH
+        ):
+            for name in names:
+                self.validate_key(name)
         return names
+
+    def _has_default_keys(self) -> bool:
+        """Return whether Django's default key function makes the full keys."""
+        return (
+            self.key_func is default_key_func
+            and getattr(self.make_key, "__func__", None) is _MAKE_KEY
+            and getattr(self.make_and_validate_key, "__func__", None) is _MAKE_AND_VALIDATE_KEY
+        )
+
+    def _key_pattern(self) -> KeyPattern:
+        """Return the form of this cache's keys."""
+        if self._has_default_keys() and type(self.version) is int:
+            return default_key_pattern(f"{self.key_prefix!s}:")
+        return infer_key_pattern(self.make_key, self.version)
 
     def close(self, **_: Any) -> None:
         """Do nothing. Django calls this after each request, and the next request reuses the connections."""
@@ -223,6 +243,21 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         other_caches = _configured_key_patterns(self._config.urls) if is_incomplete else []
         return KeyDeletion(pattern, self._values, self.make_key, other_caches, type)
 
+    def _clear_by_script(self, deletion: KeyDeletion, client: AnyCluster) -> Steps[bool]:
+        """Try the fast path of ``clear``, which needs the node ports of a pycluster cluster."""
+        router = client._executor.router
+        slots = router.slots
+        if not (
+            deletion.is_clear
+            and self._values.may_clear_by_script
+            and self._has_default_keys()
+            and slots.sharded
+            and router.options.tokens.has_consistency_modes
+        ):
+            return False
+        first_slots = filter(None, map(slots.any_slot_of, slots.primaries()))
+        return (yield from clear_by_script(deletion, self._values, f"{self.key_prefix!s}:", first_slots))
+
     def _delete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
@@ -231,10 +266,12 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         deletion, client = self._start_deletion(pattern, type), self._client
         if not (self._ignore_exceptions and client.breaker.is_open):
             with self._suppress_outages():
-                for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
-                    if deletion.add(key_text(key)):
-                        self.run(deletion.delete_batch())
-                self.run(deletion.delete_batch())
+                client._ensure_loaded()
+                if not self.run(self._clear_by_script(deletion, client)):
+                    for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
+                        if deletion.add(key_text(key)):
+                            self.run(deletion.delete_batch())
+                    self.run(deletion.delete_batch())
                 return deletion.finish()
         self.run(deletion.delete_from_available_shards(client.breaker))
         return deletion.finish()
@@ -248,10 +285,12 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         deletion, client = self._start_deletion(pattern, type), driver.client
         if not (self._ignore_exceptions and client.breaker.is_open):
             with self._suppress_outages():
-                async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
-                    if deletion.add(key_text(key)):
-                        await driver.run(deletion.delete_batch())
-                await driver.run(deletion.delete_batch())
+                await client._ensure_loaded()
+                if not await driver.run(self._clear_by_script(deletion, client)):
+                    async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
+                        if deletion.add(key_text(key)):
+                            await driver.run(deletion.delete_batch())
+                    await driver.run(deletion.delete_batch())
                 return deletion.finish()
         await driver.run(deletion.delete_from_available_shards(client.breaker))
         return deletion.finish()

@@ -4,26 +4,39 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, Unpack
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
 from pycluster.client.errors import ClusterError, WrongTypeError
+from pycluster.client.forks import defer_forks
+from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.django.arguments import seconds_until, to_seconds
-from pycluster.client.patterns.django.cached import CLEAR_TAG, CachingBackend
+from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.deletion import is_lock_state, may_be_lock_state
-from pycluster.client.patterns.django.key_pattern import infer_key_pattern
-from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock, lock_settings
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
 
+if TYPE_CHECKING:
+    from pycluster.client.patterns.cache.policy import PolicySettings
+    from pycluster.client.patterns.django.cached import DjangoCached
+    from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock
+    from pycluster.client.patterns.freshness.rows import DependencySource, Rows
+    from pycluster.client.patterns.steps.durations import Duration
 
-class ClusterCache(CachingBackend):
+P = ParamSpec("P")
+R = TypeVar("R")
+
+CLEAR_TAG: Final = "django.clear"
+"""A tag of all cached results if ``clear()`` cannot recognise the keys that KEY_FUNCTION returns."""
+
+
+class ClusterCache(Backend):
     """A Django cache backend for a pycluster, Redis or Valkey cluster, or for a standalone server.
 
     ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
@@ -282,16 +295,55 @@ class ClusterCache(CachingBackend):
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""
-        pattern = infer_key_pattern(self.make_key, self.version)
+        pattern = self._key_pattern()
         if pattern.is_incomplete:
             self.invalidate(CLEAR_TAG)
         self._delete_matching(pattern, type="string")
 
     async def aclear(self) -> None:
-        pattern = infer_key_pattern(self.make_key, self.version)
+        pattern = self._key_pattern()
         if pattern.is_incomplete:
             await self.ainvalidate(CLEAR_TAG)
         await self._adelete_matching(pattern, type="string")
+
+    # The methods that correspond to those of `Cache`.
+
+    def cached(
+        self,
+        ttl: Duration,
+        *,
+        key: str | None = None,
+        tags: Sequence[str] = (),
+        depends: Sequence[Rows] | DependencySource = (),
+        **policy: Unpack[PolicySettings],
+    ) -> Callable[[Callable[P, R]], DjangoCached[P, R]]:
+        """Return a decorator that caches the results of a ``def`` or ``async def`` function.
+
+        The arguments are those of :meth:`Cache.cached`. KEY_PREFIX, VERSION and KEY_FUNCTION apply to the
+        key. A returned QuerySet is evaluated. The decorated function has the methods ``invalidate``,
+        ``ainvalidate`` and ``key``, which take the function's arguments.
+
+        Raises:
+            UsageError: the settings are invalid, or the function is a view.
+        """
+        with defer_forks():
+            from pycluster.client.patterns.django.cached import make_decorator
+
+        if not isinstance(tags, str) and self._key_pattern().is_incomplete:
+            tags = (*tags, CLEAR_TAG)
+        return make_decorator(self, ttl, key, tags, depends, policy)
+
+    def invalidate(self, tag: str, *tags: str) -> None:
+        """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
+        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
+        self._run("", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys))
+
+    async def ainvalidate(self, tag: str, *tags: str) -> None:
+        """Async version of :meth:`invalidate`."""
+        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
+        await self._arun(
+            "", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys)
+        )
 
     # django-redis extensions.
 
@@ -414,6 +466,9 @@ class ClusterCache(CachingBackend):
             thread_local: If False, another thread can extend and release the lock through this object.
             others: ``sleep`` has no effect, because a release wakes the waiters. Any other argument warns.
         """
+        with defer_forks():
+            from pycluster.client.patterns.django.lock import CacheLock, lock_settings
+
         name = self.make_and_validate_key(key, version=version)
         settings = lock_settings(timeout, blocking_timeout, others)
         return CacheLock(self._client, name, blocking, thread_local, outage=outage, **settings)
@@ -434,6 +489,9 @@ class ClusterCache(CachingBackend):
 
         The lock's ``owned()`` is not awaited. It is only a local check, which misses a recent deletion.
         """
+        with defer_forks():
+            from pycluster.client.patterns.django.lock import AsyncCacheLock, lock_settings
+
         name = self.make_and_validate_key(key, version=version)
         settings = lock_settings(timeout, blocking_timeout, others)
         return AsyncCacheLock(

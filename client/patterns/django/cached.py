@@ -1,11 +1,11 @@
-"""The Django backend's ``cached`` decorator and its tags."""
+"""The Django backend's ``cached`` decorator. It imports the ORM, so the backend loads it on first use."""
 
 from __future__ import annotations
 
 import functools
 import inspect
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar, Unpack, overload
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, overload
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db.models.query import QuerySet, RawQuerySet
@@ -22,10 +22,8 @@ from pycluster.client.patterns.cache.cached_function import (
 from pycluster.client.patterns.cache.lookup import CacheRequest
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
-from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
-from pycluster.client.patterns.django.key_pattern import infer_key_pattern
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows
 from pycluster.client.patterns.steps.durations import Duration
 
@@ -34,62 +32,31 @@ Q = ParamSpec("Q")
 R = TypeVar("R")
 S = TypeVar("S")
 
-CLEAR_TAG: Final = "django.clear"
-"""A tag of all cached results if ``clear()`` cannot recognise the keys that KEY_FUNCTION returns."""
-
 _registries: dict[tuple[str, str], FunctionRegistry] = {}
 
 
-class CachingBackend(Backend):
-    """The methods of the Django backend that correspond to those of :class:`Cache`."""
+def make_decorator(
+    backend: Backend,
+    ttl: Duration,
+    key: str | None,
+    tags: Sequence[str],
+    depends: Sequence[Rows] | DependencySource,
+    policy: PolicySettings,
+) -> Callable[[Callable[P, R]], DjangoCached[P, R]]:
+    """Implement :meth:`ClusterCache.cached`."""
+    cache_policy = Policy.of(ttl, **policy)
+    registry = _registries.setdefault((backend._config.name, backend.key_prefix), FunctionRegistry())
 
-    def cached(
-        self,
-        ttl: Duration,
-        *,
-        key: str | None = None,
-        tags: Sequence[str] = (),
-        depends: Sequence[Rows] | DependencySource = (),
-        **policy: Unpack[PolicySettings],
-    ) -> Callable[[Callable[P, R]], DjangoCached[P, R]]:
-        """Return a decorator that caches the results of a ``def`` or ``async def`` function.
+    def decorate(function: Callable[P, R]) -> DjangoCached[P, R]:
+        is_async = inspect.iscoroutinefunction(function)
+        (check_async if is_async else check_blocking)(function)
+        if key is None and next(iter(inspect.signature(function).parameters), None) == "request":
+            raise _view_error(function)
+        prefix, serializer = backend._values.tag_prefix, backend._cache_options["serializer"]
+        site = CachedFunction(function, key, tags, prefix, cache_policy, registry, serializer, None, depends)
+        return DjangoCached(backend, site, is_async)
 
-        The arguments are those of :meth:`Cache.cached`. KEY_PREFIX, VERSION and KEY_FUNCTION apply to the
-        key. A returned QuerySet is evaluated. The decorated function has the methods ``invalidate``,
-        ``ainvalidate`` and ``key``, which take the function's arguments.
-
-        Raises:
-            UsageError: the settings are invalid, or the function is a view.
-        """
-        cache_policy = Policy.of(ttl, **policy)
-        if not isinstance(tags, str) and infer_key_pattern(self.make_key, self.version).is_incomplete:
-            tags = (*tags, CLEAR_TAG)
-        registry = _registries.setdefault((self._config.name, self.key_prefix), FunctionRegistry())
-
-        def decorate(function: Callable[P, R]) -> DjangoCached[P, R]:
-            is_async = inspect.iscoroutinefunction(function)
-            (check_async if is_async else check_blocking)(function)
-            if key is None and next(iter(inspect.signature(function).parameters), None) == "request":
-                raise _view_error(function)
-            prefix, serializer = self._values.tag_prefix, self._cache_options["serializer"]
-            site = CachedFunction(
-                function, key, tags, prefix, cache_policy, registry, serializer, None, depends
-            )
-            return DjangoCached(self, site, is_async)
-
-        return decorate
-
-    def invalidate(self, tag: str, *tags: str) -> None:
-        """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
-        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        self._run("", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys))
-
-    async def ainvalidate(self, tag: str, *tags: str) -> None:
-        """Async version of :meth:`invalidate`."""
-        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        await self._arun(
-            "", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys)
-        )
+    return decorate
 
 
 class DjangoCached(DecoratedFunction, Generic[P, R]):

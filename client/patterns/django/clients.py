@@ -1,5 +1,8 @@
 """Shared clients for Django caches. Django creates a backend per thread and task, and all backends reuse
 these clients.
+
+Every ``manage.py`` command loads this module, so the clients and the read-through caches are imported on
+first use.
 """
 
 from __future__ import annotations
@@ -9,18 +12,20 @@ import asyncio
 import json
 import weakref
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 import attrs
 
-from pycluster.client.async_cluster import AsyncCluster
-from pycluster.client.cluster import Cluster
 from pycluster.client.connections.event_loop import asyncio_loop
-from pycluster.client.forks import check_fork, track_forks
-from pycluster.client.patterns.cache.async_cache import AsyncCache
-from pycluster.client.patterns.cache.cache import Cache
-from pycluster.client.patterns.steps.async_driver import AsyncDriver
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.forks import check_fork, defer_forks, track_forks
+
+if TYPE_CHECKING:
+    from pycluster.client.async_cluster import AsyncCluster
+    from pycluster.client.cluster import Cluster
+    from pycluster.client.patterns.cache.async_cache import AsyncCache
+    from pycluster.client.patterns.cache.cache import Cache
+    from pycluster.client.patterns.steps.async_driver import AsyncDriver
+    from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
 D = TypeVar("D")
 _LoopReference: TypeAlias = weakref.ref[asyncio.AbstractEventLoop]
@@ -64,11 +69,25 @@ class Clients:
 
     def blocking_driver(self, config: ClientConfig) -> BlockingDriver:
         """Return the driver of the blocking client."""
-        return self._blocking.get(config.name) or self._add(self._blocking, BlockingDriver, Cluster, config)
+        return self._blocking.get(config.name) or self._add_blocking(config)
 
     def async_driver(self, config: ClientConfig) -> AsyncDriver:
         """Return the driver of the async client."""
-        return self._async.get(config.name) or self._add(self._async, AsyncDriver, AsyncCluster, config)
+        return self._async.get(config.name) or self._add_async(config)
+
+    def _add_blocking(self, config: ClientConfig) -> BlockingDriver:
+        with defer_forks():
+            from pycluster.client.cluster import Cluster
+            from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+
+        return self._add(self._blocking, BlockingDriver, Cluster, config)
+
+    def _add_async(self, config: ClientConfig) -> AsyncDriver:
+        with defer_forks():
+            from pycluster.client.async_cluster import AsyncCluster
+            from pycluster.client.patterns.steps.async_driver import AsyncDriver
+
+        return self._add(self._async, AsyncDriver, AsyncCluster, config)
 
     def _add(
         self, drivers: dict[str, D], make_driver: Callable[[Any], D], kind: Any, config: ClientConfig
@@ -93,6 +112,9 @@ class Clients:
         """Return the read-through cache with these options that all threads share."""
         name = _cache_name(config, options, near)
         if (cache := self._caches.get(name)) is None:
+            with defer_forks():
+                from pycluster.client.patterns.cache.cache import Cache
+
             client = self.blocking_driver(config).client
             cache = self._caches.setdefault(name, Cache(client, near=near and near(client), **options))
         return cache
@@ -109,6 +131,9 @@ class Clients:
         if (cache := caches.get(loop)) is None:
             finished = (caches.pop(each, None) for each in caches.copy() if _is_finished(each))
             if (cache := next(filter(None, finished), None)) is None:
+                with defer_forks():
+                    from pycluster.client.patterns.cache.async_cache import AsyncCache
+
                 client = self.async_driver(config).client
                 cache = AsyncCache(client, near=near and near(client), **options)
             caches[loop] = cache

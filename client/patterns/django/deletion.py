@@ -43,7 +43,7 @@ class KeyDeletion:
     so it counts as the cache's only if the key function maps its key to itself.
 
     Args:
-        pattern: The keys to delete.
+        pattern: The keys to delete: a glob pattern, or all keys of a cache for ``clear``.
         values: Reads the values.
         make_key: Returns the full key for a key.
         other_caches: The keys of other caches, which are not recognised by their values.
@@ -60,6 +60,7 @@ class KeyDeletion:
     ) -> None:
         self._pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
         self.glob: Final = self._pattern.glob
+        self.is_clear: Final = not isinstance(pattern, str)
         self._values, self._make_key, self._other_caches = values, make_key, other_caches
         self._type = type
         self._matched: list[str] = []
@@ -77,6 +78,8 @@ class KeyDeletion:
 
     def delete_batch(self) -> Steps[None]:
         """Delete the selected keys among those added since the previous batch."""
+        if not (self._matched or self._unmatched):
+            return
         keys = yield from self._take_batch()
         replies = yield from self._values.delete(keys)
         # The parts of large values do not count.
@@ -103,7 +106,7 @@ class KeyDeletion:
         """Return the keys to delete."""
         matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
         keys = matched + unmatched
-        starts = (yield from self._values.read_starts(keys)) if keys else []
+        starts = yield from self._values.read_starts(keys)
         selected = {
             key: start
             for index, (key, start) in enumerate(zip(keys, starts, strict=True))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Callable, Sequence
 from os.path import commonprefix
@@ -34,6 +35,12 @@ class KeyPattern(NamedTuple):
     def matches(self, key: str) -> bool:
         """Return whether a key returned by SCAN belongs to the cache."""
         return self.regex is None or self.regex.fullmatch(key) is not None
+
+
+@functools.lru_cache(maxsize=64)
+def default_key_pattern(prefix: str) -> KeyPattern:
+    """Return the pattern of Django's default key function with integer versions, which follow ``prefix``."""
+    return infer_key_pattern(lambda key, version: f"{prefix}{version}:{key}", 1)
 
 
 def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyPattern:

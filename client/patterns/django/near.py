@@ -6,13 +6,14 @@ waits for a tracking connection. A copy holds bytes, which each caller deseriali
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.tags import Tags, tags_in
 from pycluster.client.patterns.django.clients import CLIENTS
+from pycluster.client.patterns.django.near_registry import NEAR_CACHES, drop_copies
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.state import Client, Decode, NearSettings, PendingCopy
@@ -29,8 +30,6 @@ from pycluster.client.protocol.resp import encode
 HOT_READS_PER_S_DEFAULT: Final = 2
 COPY_BYTES_MAX: Final = 256 * 1_024
 
-_near_caches: Final[dict[tuple[object, ...], SharedNearCache]] = {}
-
 
 def near_cache_for(client: Cluster[Any], tag_prefix: str, option: object) -> SharedNearCache:
     """Return the process's near cache for a value of the ``near_cache`` option. Raises UsageError."""
@@ -44,16 +43,10 @@ def near_cache_for(client: Cluster[Any], tag_prefix: str, option: object) -> Sha
     if not isinstance(settings.get("functions", False), bool):
         raise UsageError(f"the near_cache's functions must be True or False, got {settings['functions']!r}")
     name = id(client), tag_prefix, repr(settings)
-    if name not in _near_caches:
-        _near_caches.setdefault(name, SharedNearCache(client, tag_prefix, settings))
-    return _near_caches[name]
-
-
-def drop_copies(keys: Collection[str]) -> None:
-    """Evict keys after a write, whatever its outcome. Any alias in ``CACHES`` may hold copies of them."""
-    if _near_caches:
-        for near in _near_caches.copy().values():
-            near.drop(keys)
+    if name not in NEAR_CACHES:
+        NEAR_CACHES.setdefault(name, SharedNearCache(client, tag_prefix, settings))
+    near: SharedNearCache = NEAR_CACHES[name]
+    return near
 
 
 class SharedNearCache(NearCache):

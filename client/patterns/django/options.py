@@ -9,9 +9,9 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.verification import validate_share
+from pycluster.client.forks import defer_forks
+from pycluster.client.patterns.cache.settings import validate_share
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
-from pycluster.client.patterns.django.near import near_cache_for
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.values.serializers import (
     MSGPACK,
@@ -103,6 +103,9 @@ def _parse(location: object, key_prefix: str, given: Mapping[str, Any]) -> Cache
     config = ClientConfig(split_location(location), settings)
     values = PlainValues(codec, tag_prefix=f"{key_prefix}:")  # tags apply to all versions of the keys
     if near_option not in (None, False):
+        with defer_forks():
+            from pycluster.client.patterns.django.near import near_cache_for
+
         values.near = near_cache_for(CLIENTS.blocking_driver(config).client, values.tag_prefix, near_option)
     return CacheOptions(
         given=dict(given),

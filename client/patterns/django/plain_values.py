@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
@@ -19,7 +19,7 @@ from pycluster.client.errors import (
     raise_first_error,
 )
 from pycluster.client.patterns.cache.tags import Tags, tags_in
-from pycluster.client.patterns.django.near import SharedNearCache, drop_copies
+from pycluster.client.patterns.django.near_registry import drop_copies
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.locks.shared_names import (
@@ -51,9 +51,13 @@ from pycluster.client.patterns.values.envelope import (
 )
 from pycluster.client.patterns.values.parts import free_parts, part_keys, read_references
 from pycluster.client.patterns.values.values import ValueCodec
+from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
-from pycluster.client.protocol.request import KeyReads, Request
+from pycluster.client.protocol.request import KeyReads, KeyUnlinks, Request
 from pycluster.client.routing.outages import assess_failure
+
+if TYPE_CHECKING:
+    from pycluster.client.patterns.django.near import SharedNearCache
 
 log = logging.getLogger(__name__)
 
@@ -109,11 +113,13 @@ class PlainValues:
             unless they have tags.
         tag_prefix: Prepended to the keys of tags.
         near: The near cache, if any.
+        may_clear_by_script: False once a server has refused the script of ``clear``.
     """
 
     values: ValueCodec
     tag_prefix: str = ""
     near: SharedNearCache | None = None
+    may_clear_by_script: bool = attrs.field(default=True, init=False)
     _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
     _unreadable: deque[str] = attrs.field(factory=lambda: deque(maxlen=_UNREADABLE_KEYS_MAX), init=False)
     """The latest keys whose values failed to decode. ``add`` replaces them even if their header is valid."""
@@ -405,14 +411,14 @@ class PlainValues:
         With ``fail_open``, the deletions that an outage prevents are counted as dropped.
         """
         reads = read_references(keys) if self._has_seen_parts else []
-        # A command with several keys would fail while their slot is migrated key by key.
-        requests = reads + [Request(("UNLINK", key), key, WRITE) for key in keys]
+        unlinks = KeyUnlinks(list(keys))
         try:
-            replies: list[Any] = yield SendAll(requests)
+            replies: list[Any] = yield SendAll([*reads, *unlinks] if reads else unlinks)
         finally:
             drop_copies(keys)
         counts: list[Any] = replies[len(reads) :]
-        raise_first_error(drop_failed(counts) if fail_open else counts)
+        if accelerator.find_instances(counts, Exception):
+            raise_first_error(drop_failed(counts) if fail_open else counts)
         if reads:
             yield from free_parts(keys, replies[: len(reads)])
         return counts

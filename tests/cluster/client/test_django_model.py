@@ -18,7 +18,8 @@ from support.accelerator import both_implementations
 from support.tiers import SEED
 
 from pycluster.client.errors import ResponseError
-from pycluster.client.patterns.django import ClusterCache, near
+from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.django.near_registry import NEAR_CACHES
 
 VALUE_BYTES_MAX, BATCH_KEYS_MAX = 5_000_000, 50_000
 OVERHEAD_BYTES_MAX = 64
@@ -120,8 +121,8 @@ def comparison(address: tuple[str, int], options: str) -> Iterator[Comparison]:
         server.flushall()
     model.clear()
     cache.close()
-    while near._near_caches:
-        near._near_caches.popitem()[1].__exit__()
+    while NEAR_CACHES:
+        NEAR_CACHES.popitem()[1].__exit__()
 
 
 @pytest.mark.gate_cases("valkey-default", "pycluster-uncompressed", "pycluster-near-cache")

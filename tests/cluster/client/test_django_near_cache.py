@@ -27,8 +27,9 @@ from support.waiting import wait_until
 from pycluster.client import Cluster
 from pycluster.client.errors import ConnectionLostError, UsageError
 from pycluster.client.patterns import AsyncCache, Cache
-from pycluster.client.patterns.django import ClusterCache, near
+from pycluster.client.patterns.django import ClusterCache, clear_script, near
 from pycluster.client.patterns.django import cache as cache_module
+from pycluster.client.patterns.django.near_registry import NEAR_CACHES
 from pycluster.client.patterns.django.options import _parsed
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.near.tracking import TrackingConnection
@@ -42,8 +43,8 @@ EVERY_KEY = {"hot_reads": 0, "bound": 600}
 def stop_listeners() -> Iterator[None]:
     yield
     _parsed.clear()
-    while near._near_caches:
-        near._near_caches.popitem()[1].__exit__()
+    while NEAR_CACHES:
+        NEAR_CACHES.popitem()[1].__exit__()
 
 
 @pytest.fixture
@@ -67,6 +68,21 @@ def has_copy(cache: Any, key: str) -> bool:
 
 def warm(cache: Any, key: str) -> None:
     wait_until(lambda: cache.get(key) is not None and has_copy(cache, key), f"a local copy of {key}")
+
+
+def test_clear_drops_the_copies_of_its_own_process(cache, no_invalidations):
+    cache.set("cleared", "text")
+    warm(cache, "cleared")
+    cache.clear()
+    assert cache.get("cleared") is None
+
+
+def test_clear_of_another_process_invalidates_copies(cache, monkeypatch):
+    monkeypatch.setattr(clear_script, "drop_all_copies", lambda: None)
+    cache.set("cleared", "text")
+    warm(cache, "cleared")
+    cache.clear()
+    wait_until(lambda: not has_copy(cache, "cleared"), "the invalidation")
 
 
 @pytest.mark.parametrize("options", [{}, {"decode_responses": True, "protocol": 2}])
