@@ -18,6 +18,7 @@ from pycluster.bench.servers import WAIT_TIMEOUT_S
 
 STEADY, PAUSE, THREADS, RESTRICTED = VARIANTS = ("steady", "pause", "threads", "restricted")
 TASKS, ASGI, WSGI = LOADS = ("tasks", "asgi", "wsgi")
+IMPORT, FIRST_CALL = STARTUPS = ("import", "first-call")
 PAUSE_S, THREAD_COUNT, CONCURRENCY = 0.055, 8, 200
 REQUESTS_PER_CONNECTION, WSGI_REQUESTS = 2, 40
 BASELINE = "baseline"
@@ -27,7 +28,7 @@ RECONNECTING_LAPS = 1
 
 @attrs.frozen
 class Case:
-    """One of the `CALLS` or `LOADS`, under one set of conditions."""
+    """One of the `CALLS`, `LOADS` or `STARTUPS`, under one set of conditions."""
 
     name: str
     variant: str
@@ -41,6 +42,8 @@ class Case:
     @property
     def peers(self) -> tuple[str, ...]:
         """The other backends. memcached runs without TLS and users."""
+        if self.name in STARTUPS:
+            return (REDIS,)
         has_pylibmc = self.name == "get" and not self.has_tls and self.variant != RESTRICTED
         return (REDIS, VCACHE, PYLIBMC) if has_pylibmc else (REDIS, VCACHE)
 
@@ -73,6 +76,9 @@ def all_cases() -> Iterator[Case]:
             yield case
     for name, has_tls in itertools.product(LOADS, (False, True)):
         yield Case(name, STEADY, is_async=True, has_tls=has_tls)
+    yield Case(IMPORT, STEADY, is_async=False, has_tls=False)
+    for is_async, has_tls in itertools.product((False, True), repeat=2):
+        yield Case(FIRST_CALL, STEADY, is_async, has_tls)
 
 
 def measure(case: Case, site: Site, lap_count: int, baseline: Site | None = None) -> Result:

@@ -22,6 +22,7 @@ from pycluster.bench.runners.django.calls import CALLS
 from pycluster.bench.runners.django.cases import (
     ASGI,
     LOADS,
+    STARTUPS,
     STEADY,
     VARIANTS,
     Case,
@@ -30,6 +31,7 @@ from pycluster.bench.runners.django.cases import (
     measure,
 )
 from pycluster.bench.runners.django.site import Site, running_application
+from pycluster.bench.runners.django.startup import measure_startup
 from pycluster.bench.servers import REPOSITORY_ROOT, server_kind
 
 # `scripts/bench django` installs both. The Valkey of the other benchmarks is built without TLS.
@@ -43,7 +45,7 @@ _VERSIONS_PROGRAM = (
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
-@click.argument("names", nargs=-1, type=click.Choice([*CALLS, *LOADS]))
+@click.argument("names", nargs=-1, type=click.Choice([*CALLS, *LOADS, *STARTUPS]))
 @click.option("--variant", "variants", type=click.Choice(VARIANTS), multiple=True, help="May be repeated.")
 @click.option("--tls/--no-tls", "has_tls", default=None, help="Measure only one transport.")
 @click.option("--async/--blocking", "is_async", default=None, help="Measure only one form of each method.")
@@ -116,6 +118,9 @@ def _measure_all(cases: Sequence[Case], laps: int, baseline: Path | None) -> Ite
             )
 
         for case in cases:
+            if case.name in STARTUPS:
+                yield case, measure_startup(case, PYTHON, caches, laps, baseline)
+                continue
             is_asgi = case.name == ASGI
             yield (
                 case,

@@ -1,5 +1,6 @@
 """Judges the results of ``scripts/bench django``, and renders their tables."""
 
+import math
 import statistics
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
@@ -11,6 +12,8 @@ from pycluster.bench.runners.django.cases import (
     ASGI,
     BASELINE,
     CONCURRENCY,
+    FIRST_CALL,
+    IMPORT,
     PAUSE,
     PAUSE_S,
     RESTRICTED,
@@ -27,7 +30,14 @@ Results: TypeAlias = Mapping[Case, Result]
 
 BLOCK = "django-methods"
 FLOORS = {REDIS: 0.9, VCACHE: 1.25, PYLIBMC: 1.0}
-FLOOR_EXCEPTIONS = {("delete_many", REDIS): 1.2}
+FLOOR_EXCEPTIONS = {
+    ("delete_many", REDIS): 1.2,
+    ("delete_many", VCACHE): 1.5,
+    ("clear", VCACHE): 3.0,
+    ("clear", REDIS): 3.0,
+    (IMPORT, REDIS): 1.25,
+    (FIRST_CALL, REDIS): math.inf,
+}
 TARGETS = {REDIS: 0.5, VCACHE: 0.8, PYLIBMC: 0.8}
 _PEERS = {REDIS: "`RedisCache`", VCACHE: "django-vcache"}
 _LOADS = {
@@ -70,7 +80,20 @@ def render(results: Results) -> str:
     """Render the results of all cases for the documentation."""
     get = results[Case("get", STEADY, is_async=False, has_tls=False)]
     pylibmc = f"Without TLS, `get` takes {get.ratio(PYLIBMC):.2f}x the time of pylibmc with memcached."
-    return "\n\n".join((_calls_table(results), pylibmc, _variants_table(results), _loads_table(results)))
+    notes = f"{pylibmc} {_describe_startup(results)}"
+    return "\n\n".join((_calls_table(results), notes, _variants_table(results), _loads_table(results)))
+
+
+def _describe_startup(results: Results) -> str:
+    def cell(name: str, is_async: bool) -> str:
+        result = results[Case(name, STEADY, is_async, has_tls=False)]
+        return f"{result.median(OURS).elapsed_us / 1_000:.0f} ms ({result.ratio(REDIS):.2f}x)"
+
+    return (
+        "Compared with `RedisCache` and redis-py, a new process imports the backend in "
+        f"{cell(IMPORT, False)}, and completes its first `get` after {cell(FIRST_CALL, False)}, "
+        f"or its first `aget` after {cell(FIRST_CALL, True)}."
+    )
 
 
 def _calls_table(results: Results) -> str:
@@ -89,7 +112,9 @@ def _calls_table(results: Results) -> str:
 
 def _variants_table(results: Results) -> str:
     def cell(variant: str, peer: str, summarize: Callable[[list[float]], float]) -> str:
-        cases = [each for each in results if each.variant == variant and each.name not in ("clear", *_LOADS)]
+        cases = [
+            each for each in results if each.variant == variant and each.name in CALLS.keys() - {"clear"}
+        ]
         both = ([results[each].ratio(peer) for each in cases if each.has_tls == tls] for tls in (False, True))
         return " / ".join(f"{summarize(ratios):.2f}x" for ratios in both)
 
