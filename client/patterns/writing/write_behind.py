@@ -56,17 +56,8 @@ class WriteBehind:
         pending_max: int = PENDING_MAX_DEFAULT,
     ) -> None:
         self._cache, self._write = cache, write
-        codec = cache.store.values.codec
-        self._journal = Journal(
-            f"{cache.prefix}journal:{name}",
-            codec,
-            cache._driver.waiters,
-            batch,
-            interval,
-            pending_max,
-            cache.prefix,
-        )
-        self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
+        self._intake = _make_intake(cache, name, ttl, batch, interval, pending_max)
+        self._journal = self._intake.journal
         self._thread: threading.Thread | None = None
         self._generation = fork_generation()
         # The thread does not refer to this object, so it flushes and exits even if the block never does.
@@ -124,17 +115,8 @@ class AsyncWriteBehind:
         pending_max: int = PENDING_MAX_DEFAULT,
     ) -> None:
         self._cache, self._write = cache, write
-        codec = cache.store.values.codec
-        self._journal = Journal(
-            f"{cache.prefix}journal:{name}",
-            codec,
-            cache._driver.waiters,
-            batch,
-            interval,
-            pending_max,
-            cache.prefix,
-        )
-        self._intake = ChangeIntake(self._journal, cache.store, to_milliseconds(ttl, "ttl"))
+        self._intake = _make_intake(cache, name, ttl, batch, interval, pending_max)
+        self._journal = self._intake.journal
         self._tasks: TaskGroup | None = None
 
     async def set(self, key: str, value: Any, *, tags: Iterable[str] = ()) -> None:
@@ -157,3 +139,11 @@ class AsyncWriteBehind:
         assert self._tasks is not None
         await self._tasks.__aexit__(None, None, None)
         await self._cache.run(self._journal.finish())
+
+
+def _make_intake(
+    cache: Cache | AsyncCache, name: str, ttl: Duration, batch: int, interval: Duration, pending_max: int
+) -> ChangeIntake:
+    key, codec = f"{cache.prefix}journal:{name}", cache.store.values.codec
+    journal = Journal(key, codec, cache._driver.waiters, batch, interval, pending_max, cache.prefix)
+    return ChangeIntake(journal, cache.store, to_milliseconds(ttl, "ttl"))
