@@ -14,6 +14,7 @@ from support.waiting import wait_until
 from pycluster.client import Cluster, key_slot
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, TOKEN_PREFIX, marker_key
 from pycluster.client.patterns.django import ClusterCache, backend, clear_script
+from pycluster.client.patterns.django.deletion import KeyDeletion
 from pycluster.client.patterns.django.options import _parsed
 from pycluster.client.patterns.steps.steps import SendAll
 from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, FOREVER_MS, LoadLock, pack_envelope
@@ -107,8 +108,13 @@ def test_script_deletes_ordinary_values_and_leaves_large_ones_to_the_client(
     cache.set_many({f"text{n}": "text" for n in range(1_200)} | {"number": 7})
     cache.set("large", random.Random(0).randbytes(clear_script.VALUE_BYTES_MAX))
     cache.cached(60, key="result")(lambda: 1)()
-    add = backend.KeyDeletion.add
-    monkeypatch.setattr(backend.KeyDeletion, "add", lambda self, key: left.append(key) or add(self, key))
+    add = KeyDeletion.add
+
+    def record(deletion, key):
+        left.append(key)
+        return add(deletion, key)
+
+    monkeypatch.setattr(KeyDeletion, "add", record)
     clear(cache)
     assert (left, client.keys("site:1:*")) == (["site:1:large"], [])
 

@@ -35,7 +35,7 @@ HEADER = '''"""All methods by kind of client, for type checkers. Made by scripts
 
 def _families(importer: str = "methods") -> Iterator[tuple[str, ast.Module]]:
     imports = ast.parse((COMMANDS / f"{importer}.py").read_text())
-    for node in imports.body:
+    for node in sorted(ast.walk(imports), key=lambda node: getattr(node, "module", None) or ""):
         if isinstance(node, ast.ImportFrom) and node.module and ".commands." in node.module:
             name = node.module.rpartition(".")[2]
             if name == "namespaces":
