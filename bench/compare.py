@@ -11,8 +11,7 @@ from pycluster.bench.comparison_run import ComparisonRun
 from pycluster.bench.definitions.kinds.base import ROUNDS_DEFAULT, Benchmark
 from pycluster.bench.definitions.report import REPORT_STAGES, SUMMARY_STAGES, Stage
 from pycluster.bench.definitions.table import select_benchmarks
-from pycluster.bench.entry_point import EXIT_INTERRUPTED, output_option, run_command
-from pycluster.bench.errors import BenchError
+from pycluster.bench.entry_point import EXIT_INTERRUPTED, BenchCommand, output_option, run_command
 from pycluster.bench.runners.rounds import batch_by_server_config, can_run
 from pycluster.bench.runners.setup import choose_cores
 from pycluster.bench.servers import ServerKind
@@ -28,7 +27,7 @@ class UnknownBenchmarkError(click.ClickException):
     exit_code = 2
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.option(
     "--only",
     multiple=True,
@@ -132,13 +131,10 @@ def main(
             click.echo(f"{benchmark.name:20} {benchmark.title}" + (" (extra)" if benchmark.extra else ""))
         return
     rounds = rounds or (ROUNDS_QUICK if quick else None)
-    try:
-        cores = choose_cores(server_core, load_core)
-        kinds = [*map(servers.server_kind, (subject, *peers))]
-        kinds += (servers.commit_kind(Path(checkout)) for checkout in checkouts)
-        names = [servers.query_server_version(kind) for kind in kinds]
-    except BenchError as exc:
-        raise click.ClickException(str(exc)) from exc
+    cores = choose_cores(server_core, load_core)
+    kinds = [*map(servers.server_kind, (subject, *peers))]
+    kinds += (servers.commit_kind(Path(checkout)) for checkout in checkouts)
+    names = [servers.query_server_version(kind) for kind in kinds]
     comparison = results.compare_sides(names, (), rounds=rounds or ROUNDS_DEFAULT, quick=quick)
     deadline_ms = math.inf if minutes is None else clock.monotonic_ms() + minutes * 60_000
     run = ComparisonRun(comparison=comparison, cores=cores, json_path=json_path, deadline_ms=deadline_ms)

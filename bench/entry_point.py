@@ -9,9 +9,24 @@ from typing import Any, TypeVar
 
 import click
 
+from pycluster.bench.errors import BenchError
+
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 EXIT_INTERRUPTED = 130
+
+
+class BenchCommand(click.Command):
+    """A command that accepts `-h`, and reports a benchmark that cannot run in one line."""
+
+    def __init__(self, name: str | None, **arguments: Any) -> None:
+        super().__init__(name, context_settings={"help_option_names": ["-h", "--help"]}, **arguments)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except (BenchError, OSError) as exc:
+            raise click.ClickException(str(exc)) from exc
 
 
 def run_command(command: click.Command, name: str) -> None:

@@ -25,8 +25,7 @@ from pycluster.bench.definitions.kinds.django import (
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, RequestLoad
 from pycluster.bench.definitions.kinds.ports import PORT_KINDS, PortsLoad, port_metric_name
 from pycluster.bench.definitions.table import BENCHMARKS, select_benchmarks
-from pycluster.bench.entry_point import run_command
-from pycluster.bench.errors import BenchError
+from pycluster.bench.entry_point import BenchCommand, run_command
 from pycluster.bench.intervals import SAMPLES_MIN, Estimate
 from pycluster.bench.results import RowResult
 from pycluster.bench.runners.rounds import batch_by_server_config, measure_rounds
@@ -141,7 +140,7 @@ def raised_priority() -> Iterator[None]:
         AUTOGROUP_PATH.write_text(group)
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.option(
     "--only",
     multiple=True,
@@ -173,22 +172,18 @@ def main(only: tuple[str, ...], minutes: float, baseline: Path, baseline_name: s
     if len(benchmarks) < len(chosen):
         raise click.BadParameter("--guard supports only throughput rows and Django rows", param_hint="--only")
     start_ms = clock.monotonic_ms()
-    try:
-        kinds, cores = (server_kind("pycluster"), commit_kind(baseline)), choose_cores(None, None)
-        batches = [
-            measure_rounds(each, kinds, quick=False, cores=cores)
-            for each in batch_by_server_config(benchmarks)
-        ]
-        with raised_priority():
-            for rounds in itertools.count(1):
-                rows = [row for batch in batches for row in next(batch)]
-                elapsed_s = (clock.monotonic_ms() - start_ms) / 1_000
-                click.echo(f"round {rounds} done after {elapsed_s:.0f} s", err=True)
-                # Start another round only if it is expected to fit into the time budget.
-                if rounds >= SAMPLES_MIN and elapsed_s * (rounds + 1) / rounds >= minutes * 60:
-                    break
-    except BenchError as exc:
-        raise click.ClickException(str(exc)) from exc
+    kinds, cores = (server_kind("pycluster"), commit_kind(baseline)), choose_cores(None, None)
+    batches = [
+        measure_rounds(each, kinds, quick=False, cores=cores) for each in batch_by_server_config(benchmarks)
+    ]
+    with raised_priority():
+        for rounds in itertools.count(1):
+            rows = [row for batch in batches for row in next(batch)]
+            elapsed_s = (clock.monotonic_ms() - start_ms) / 1_000
+            click.echo(f"round {rounds} done after {elapsed_s:.0f} s", err=True)
+            # Start another round only if it is expected to fit into the time budget.
+            if rounds >= SAMPLES_MIN and elapsed_s * (rounds + 1) / rounds >= minutes * 60:
+                break
     slower = []
     for row in rows:
         limit = LIMITS_PERCENT.get(row.work.name, DEFAULT_LIMIT_PERCENT)

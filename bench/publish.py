@@ -11,7 +11,7 @@ import click
 from pycluster.bench import pages, published_runs, results_file
 from pycluster.bench.definitions.kinds.metrics import COMMIT_PREFIX, FLOOR_SERVER
 from pycluster.bench.definitions.report import HEADLINE_ROWS, RELEASE_RATIO_MAX
-from pycluster.bench.entry_point import run_command
+from pycluster.bench.entry_point import BenchCommand, run_command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.published_runs import Published, PublishedRun, summarize
 from pycluster.bench.results import Comparison, format_estimate, judge, markdown_table
@@ -22,7 +22,7 @@ CHANGELOG = "CHANGELOG.md"
 INPUTS = (RUNS, SECTIONS, CHANGELOG, pages.PAGE)
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.argument("paths", metavar="[FILE]...", nargs=-1, type=click.Path(dir_okay=False, path_type=Path))
 @click.option(
     "--root", type=click.Path(file_okay=False, path_type=Path), default=REPOSITORY_ROOT, hidden=True
@@ -46,7 +46,7 @@ def main(paths: tuple[Path, ...], root: Path) -> None:
         generated = pages.render(published, files[SECTIONS], files[pages.PAGE])
         for name, text in {**generated, RUNS: published_runs.to_json(published)}.items():
             (root / name).write_text(text, encoding="utf-8")
-    except (BenchError, OSError, ValueError) as exc:
+    except ValueError as exc:
         raise click.ClickException(str(exc)) from exc
     for path, comparison in zip(paths, comparisons, strict=True):
         suffix = " and the headline" if comparison is headline else ""

@@ -16,7 +16,7 @@ from pycluster.bench.clients.unix_socket import UNIX_SOCKET_LOADS
 from pycluster.bench.compare import UnknownBenchmarkError
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.metrics import Metric, absolute, throughput
-from pycluster.bench.errors import BenchError
+from pycluster.bench.entry_point import BenchCommand
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
 from pycluster.bench.runners.setup import choose_cores
 from pycluster.client import Cluster
@@ -102,7 +102,7 @@ BENCHMARKS = (
 )
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.option("--rounds", type=click.IntRange(1, 100), default=ROUNDS_DEFAULT, show_default=True)
 @click.option("--quick", is_flag=True, help="Smoke test with a tenth of the operations.")
 @click.option("--servers", "kind", default="pycluster", show_default=True, help="pycluster or valkey.")
@@ -127,16 +127,13 @@ def main(rounds: int, quick: bool, kind: str, only: tuple[str, ...]) -> None:
             raise UnknownBenchmarkError(f"unknown row {name}; choose from {names}")
     benchmarks = [benchmark for benchmark in BENCHMARKS if not only or benchmark.name.startswith(only)]
     rows = []
-    try:
-        with running_cluster(servers.server_kind(kind), 2_000) as ports:
-            node = ("127.0.0.1", ports[0])
-            with Cluster(*node) as client:
-                client.mset(dict.fromkeys(KEYS, VALUE))
-            with pinned_to_core(choose_cores(None, None).load):
-                for benchmark in benchmarks:
-                    rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
-    except BenchError as exc:
-        raise click.ClickException(str(exc)) from exc
+    with running_cluster(servers.server_kind(kind), 2_000) as ports:
+        node = ("127.0.0.1", ports[0])
+        with Cluster(*node) as client:
+            client.mset(dict.fromkeys(KEYS, VALUE))
+        with pinned_to_core(choose_cores(None, None).load):
+            for benchmark in benchmarks:
+                rows.append(_measure(benchmark, node, rounds=rounds, quick=quick, console=console))
     sides = ("pycluster.client", "the best of others")
     comparison = results.compare_sides(sides, rows, rounds=rounds, quick=quick)
     console.print(results.to_table(comparison))

@@ -14,7 +14,7 @@ from rich.table import Table
 from pycluster.bench import results, servers
 from pycluster.bench.affinity import pinned_to_core
 from pycluster.bench.clients import cpu_worker
-from pycluster.bench.entry_point import run_command
+from pycluster.bench.entry_point import BenchCommand, run_command
 from pycluster.bench.errors import BenchError
 from pycluster.bench.intervals import SAMPLES_MIN, estimate_median
 from pycluster.bench.runners.cluster.lifecycle import running_cluster
@@ -35,7 +35,7 @@ WORKER_ENVIRONMENT = {
 }
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.option("--baseline", type=click.Path(exists=True, path_type=Path), required=True, hidden=True)
 @click.option("--baseline-name", required=True, hidden=True)
 @click.option("--rounds", type=click.IntRange(SAMPLES_MIN, 100), default=ROUNDS_DEFAULT, show_default=True)
@@ -51,14 +51,11 @@ def main(baseline: Path, baseline_name: str, rounds: int, only: tuple[str, ...])
     if not accelerator.IS_NATIVE:
         raise click.ClickException("the native accelerator is not in use: unset PYCLUSTER_PURE_PYTHON")
     rows = only or ROWS_DEFAULT
-    try:
-        with (
-            running_cluster(servers.server_kind("pycluster"), 2_000) as ports,
-            pinned_to_core(choose_cores(None, None).load),
-        ):
-            samples = [_run_round(baseline / ".venv/bin/python", ports[0], rows) for _ in range(rounds)]
-    except BenchError as exc:
-        raise click.ClickException(str(exc)) from exc
+    with (
+        running_cluster(servers.server_kind("pycluster"), 2_000) as ports,
+        pinned_to_core(choose_cores(None, None).load),
+    ):
+        samples = [_run_round(baseline / ".venv/bin/python", ports[0], rows) for _ in range(rounds)]
     table = Table(title=f"Client CPU per command or key: medians of {rounds} rounds, with 95 % intervals")
     ratios = ((NATIVE, BASELINE), (PURE, BASELINE), (NATIVE, PURE))
     headings = [f"{client}, us" for client in (NATIVE, PURE, BASELINE)] + list(map(" / ".join, ratios))

@@ -8,15 +8,14 @@ from pycluster.bench import results, servers
 from pycluster.bench.compression.datasets import DATASETS
 from pycluster.bench.compression.sides import Side
 from pycluster.bench.compression.suite import PARTS, Suite
-from pycluster.bench.entry_point import output_option, run_command
-from pycluster.bench.errors import BenchError
+from pycluster.bench.entry_point import BenchCommand, output_option, run_command
 from pycluster.bench.intervals import SAMPLES_MIN
 from pycluster.bench.runners.setup import choose_cores
 
 _QUICK_SCALE = 0.05
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.option(
     "--only", multiple=True, type=click.Choice(list(PARTS)), help="Run only this part; may be repeated."
 )
@@ -50,29 +49,26 @@ def main(
       scripts/bench compression --only cpu --data cities --rounds 12
       scripts/bench compression --only cpu --data random --commit HEAD~1
     """
-    try:
-        pycluster, valkey = servers.server_kind("pycluster"), servers.server_kind("valkey")
-        before = servers.commit_kind(Path(checkout)) if checkout else None
-        suite = Suite(
-            on=Side("compression on", pycluster, is_compressing=True),
-            off=Side("compression off", pycluster),
-            valkey=Side(servers.query_server_version(valkey), valkey),
-            before=Side(f"pycluster {Path(checkout).name[:8]}", before) if checkout and before else None,
-            selected=[dataset for dataset in DATASETS if dataset.name in data],
-            cores=choose_cores(None, None),
-            rounds=rounds or (1 if quick else SAMPLES_MIN),
-            scale=_QUICK_SCALE if quick else 1.0,
-        )
-        tables = []
-        for name in dict.fromkeys(only or PARTS):
-            click.echo(f"measuring {name}", err=True)
-            for comparison in PARTS[name](suite):
-                results.wide_console().print(results.to_table(comparison))
-                tables.append(results.to_markdown(comparison))
-                if markdown_path:
-                    markdown_path.write_text("\n".join(tables), encoding="utf-8")
-    except (BenchError, OSError) as exc:
-        raise click.ClickException(str(exc)) from exc
+    pycluster, valkey = servers.server_kind("pycluster"), servers.server_kind("valkey")
+    before = servers.commit_kind(Path(checkout)) if checkout else None
+    suite = Suite(
+        on=Side("compression on", pycluster, is_compressing=True),
+        off=Side("compression off", pycluster),
+        valkey=Side(servers.query_server_version(valkey), valkey),
+        before=Side(f"pycluster {Path(checkout).name[:8]}", before) if checkout and before else None,
+        selected=[dataset for dataset in DATASETS if dataset.name in data],
+        cores=choose_cores(None, None),
+        rounds=rounds or (1 if quick else SAMPLES_MIN),
+        scale=_QUICK_SCALE if quick else 1.0,
+    )
+    tables = []
+    for name in dict.fromkeys(only or PARTS):
+        click.echo(f"measuring {name}", err=True)
+        for comparison in PARTS[name](suite):
+            results.wide_console().print(results.to_table(comparison))
+            tables.append(results.to_markdown(comparison))
+            if markdown_path:
+                markdown_path.write_text("\n".join(tables), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -19,6 +19,7 @@ import psycopg
 from pycluster.bench import results
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.metrics import Metric, absolute
+from pycluster.bench.entry_point import BenchCommand, run_command
 from pycluster.bench.follow import dependencies, hook_overhead
 from pycluster.chaos.postgres import PostgresError, PostgresServer
 from pycluster.client import Cluster
@@ -198,7 +199,7 @@ BENCHMARKS: tuple[tuple[Benchmark, Callable[[Stage], Figures]], ...] = (
 )
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.option("--rounds", type=click.IntRange(1, 100), default=3, show_default=True)
 @click.option("--quick", is_flag=True, help="Smoke test with a tenth of the operations.")
 @click.option(
@@ -244,4 +245,4 @@ def _followed_database(scale: float) -> Iterator[Stage]:
 
 
 if __name__ == "__main__":
-    main(prog_name="scripts/bench follow")
+    run_command(main, "scripts/bench follow")

@@ -9,8 +9,7 @@ from typing import TypeAlias
 import click
 from rich.console import Console
 
-from pycluster.bench.entry_point import output_option, run_command
-from pycluster.bench.errors import BenchError
+from pycluster.bench.entry_point import BenchCommand, output_option, run_command
 from pycluster.bench.hitrate.failover import column_names, measure_failover
 from pycluster.bench.hitrate.limits import verdicts
 from pycluster.bench.hitrate.recorded import read_recording
@@ -34,7 +33,7 @@ CACHES: tuple[Cache, ...] = (
 )
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=BenchCommand)
 @click.argument("files", nargs=-1, type=click.Path(path_type=Path, dir_okay=False))
 @click.option(
     "--entries",
@@ -88,21 +87,18 @@ def main(
         raise click.UsageError(
             f"--only matches no installed cache; choose from {', '.join(cache.name for cache in available)}"
         )
-    try:
-        traces = _select_traces(_load_traces(files, quick=quick, console=console), names)
-        if failover:
-            servers = [cache for cache in caches if isinstance(cache, ServerCache)]
-            rows = _replay_failovers(traces, entries, servers)
-            columns = [name for cache in servers for name in column_names(cache)]
-        else:
-            rows, columns = _replay(traces, entries, caches), [cache.name for cache in caches]
-        console.print(build_table(rows, columns))
-        if not (files or entries or names or quick or failover):
-            console.print(*verdicts(rows), sep="\n")
-        if picture is not None:
-            save_plot(rows, picture)
-    except (BenchError, OSError) as exc:
-        raise click.ClickException(str(exc)) from exc
+    traces = _select_traces(_load_traces(files, quick=quick, console=console), names)
+    if failover:
+        servers = [cache for cache in caches if isinstance(cache, ServerCache)]
+        rows = _replay_failovers(traces, entries, servers)
+        columns = [name for cache in servers for name in column_names(cache)]
+    else:
+        rows, columns = _replay(traces, entries, caches), [cache.name for cache in caches]
+    console.print(build_table(rows, columns))
+    if not (files or entries or names or quick or failover):
+        console.print(*verdicts(rows), sep="\n")
+    if picture is not None:
+        save_plot(rows, picture)
 
 
 def _name_matches(name: str, part: str) -> bool:

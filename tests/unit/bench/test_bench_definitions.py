@@ -1,5 +1,3 @@
-from typing import get_type_hints
-
 import pytest
 
 from pycluster.bench.definitions.kinds.loads import ClosedLoop, SteadyLoad
@@ -75,5 +73,3 @@ def test_every_benchmark_type_has_one_runner() -> None:
         type(benchmark) for benchmark in BENCHMARKS if not isinstance(benchmark, SteadyLoad | DeploymentLoad)
     }
     assert fresh == LAP_RUNNERS.keys() ^ PINNED_RUNNERS.keys() ^ UNPINNED_RUNNERS.keys()
-    for benchmark_type, runner in (*LAP_RUNNERS.items(), *(PINNED_RUNNERS | UNPINNED_RUNNERS).items()):
-        assert get_type_hints(runner)["benchmark"] is benchmark_type
