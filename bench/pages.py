@@ -222,12 +222,9 @@ def _ports_table(runs: Sequence[PublishedRun], rows: Mapping[str, str], ports: S
 
 
 def _captioned_table(headings: list[str], lines: list[list[str]], sources: Sequence[_Selected]) -> str:
-    """Render a table with one source per line. If it mixes versions, each line names its version."""
-    versions = [run.subject.rpartition(" ")[2] for _, run, _ in sources]
-    if len(set(versions)) > 1:
-        headings = [*headings, "Version"]
-        lines = [[*line, version] for line, version in zip(lines, versions, strict=True)]
-    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{_captions(sources)}"
+    """Render a table with one source per line."""
+    caption = _caption({line[0]: run for line, (_, run, _) in zip(lines, sources, strict=True)})
+    return f"{markdown_table(headings, lines, text_columns=1)}\n\n{caption}"
 
 
 def _floor_sentence(runs: Sequence[PublishedRun]) -> str:
@@ -235,12 +232,23 @@ def _floor_sentence(runs: Sequence[PublishedRun]) -> str:
     if not found:
         return ""
     ratios = ", and ".join(f"{_median(metric.ratio_to(FLOOR_SERVER))} {label}" for label, _, metric in found)
-    return f"Relative to a server that does no work, the CPU time of a GET is {ratios}.\n\n{_captions(found)}"
+    caption = _caption({label: run for label, run, _ in found})
+    return f"Relative to a server that does no work, the CPU time of a GET is {ratios}.\n\n{caption}"
 
 
-def _captions(found: Sequence[_Selected]) -> str:
-    """Name the version, the date and the machine of each run that a table uses."""
-    return "\n\n".join(dict.fromkeys(f"{run.subject}. {run.caption}" for _, run, _ in found))
+def _caption(runs: Mapping[str, PublishedRun]) -> str:
+    """Name the version, the dates and the machine of most rows, and then the rows that differ, by label."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for label, run in runs.items():
+        groups.setdefault((run.subject, run.machine), []).append(label)
+    sentences: list[str] = []
+    for (subject, machine), labels in sorted(groups.items(), key=lambda group: -len(group[1])):
+        dates = " and ".join(sorted({runs[label].date for label in labels}))
+        if sentences:
+            sentences.append(f"Except for *{'*, *'.join(labels)}*: {subject}, {dates}, {machine}.")
+        else:
+            sentences.append(f"{subject}. Measured on {dates}: {machine}.")
+    return " ".join(sentences)
 
 
 def _value(metric: PublishedMetric) -> str:

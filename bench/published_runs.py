@@ -42,12 +42,17 @@ class PublishedRow:
 
 @attrs.frozen(kw_only=True)
 class PublishedRun:
-    """The rows of one run. The caption names its date and machine."""
+    """The rows of one run."""
 
-    caption: str
+    date: str
+    machine: str
     subject: str
     peers: tuple[str, ...]
     rows: tuple[PublishedRow, ...]
+
+    @property
+    def caption(self) -> str:
+        return f"Measured on {self.date}: {self.machine}."
 
 
 @attrs.frozen(kw_only=True)
@@ -82,7 +87,8 @@ def summarize(comparison: Comparison, peer_names: Mapping[str, str]) -> Publishe
         return PublishedRow(name=row.work.name, workload=row.work.title, rounds=row.rounds, metrics=metrics)
 
     return PublishedRun(
-        caption=f"Measured on {comparison.date}: {comparison.machine}.",
+        date=comparison.date,
+        machine=comparison.machine,
         subject=comparison.subject,
         peers=tuple(peer_names.get(name, name) for name in comparison.peers),
         rows=tuple(map(summarize_row, comparison.rows)),

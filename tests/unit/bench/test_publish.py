@@ -53,7 +53,7 @@ def publish(root: Path, names: tuple[str, ...], machine: str) -> str:
 
 def server_results(report: str) -> str:
     """Return the tables of the published runs. Tables in other sections use the same row names."""
-    return report[report.index("## Server results") : report.index("## Proxy")]
+    return report[report.index("## Server results") : report.index("## Hit rates")]
 
 
 def test_generated_files_are_current(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_pa
     assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 2
     assert f"| CPU per GET, one client | 2.00 us |{' 0.50x (0.50 to 0.50) |' * 4}\n" in page
     assert "omitted as noise" not in page
-    assert "| Version |" not in page
+    assert "Except for" not in page
     assert "| Floor |" not in result.output
 
 
@@ -114,9 +114,25 @@ def test_ports_table_omits_a_row_with_one_noisy_ratio(
     path = save_run(tmp_path / "run.json", (), rows=(row,), further_peers=(), subject="pycluster 99.0")
     assert run_publish(tmp_path, path).exit_code == 0
     table, _, note = (tmp_path / PAGE).read_text().partition("omitted as noise")
-    assert ("| 1.00x (1.00 to 1.00) | 99.0 |" in table) == is_shown
+    assert ("Except for *CPU to connect, GET and close*: pycluster 99.0" in table) == is_shown
     assert ("CPU to connect, GET and close" in note) != is_shown
     assert "| `ports-connect` |" in (tmp_path / RESULTS).read_text()
+
+
+def test_table_of_several_runs_has_one_caption(tmp_path: Path) -> None:
+    names = tuple(name for stage in SUMMARY_STAGES for name in stage.rows)
+    runs = {
+        names: {"date": "2030-01-01", "machine": "first machine"},
+        ("ports-memory",): {"date": "2030-01-02", "machine": "first machine"},
+        ("ports-connect",): {"date": "2030-01-03", "machine": "second machine"},
+    }
+    for rows, fields in runs.items():
+        assert run_publish(tmp_path, save_run(tmp_path / "run.json", rows, **fields)).exit_code == 0
+    block = (tmp_path / PAGE).read_text().partition("<!-- end: ports -->")[0]
+    assert block.rpartition("|")[2].strip() == (
+        "pycluster. Measured on 2030-01-01 and 2030-01-02: first machine. "
+        "Except for *CPU to connect, GET and close*: pycluster, 2030-01-03, second machine."
+    )
 
 
 def test_rows_that_a_run_lacks_stay_under_their_own_machine(tmp_path: Path) -> None:
