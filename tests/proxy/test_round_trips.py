@@ -143,7 +143,7 @@ def count_pipeline(servers: Servers, name: str, commands: Sequence[str], expecte
         pytest.param(["SET k v", "PUBLISH c m"] * 50, [True, 0] * 50, 3, 52, id="set-publish"),
         # These two may open a shared link at the Redis port, which takes two round trips.
         pytest.param(["GET k"] * 5_000, [VALUE] * 5_000, 8, 8, id="5000-gets"),
-        pytest.param(["GET k", "EXPIRE k 900"] * 50, [VALUE, True] * 50, 54, 52, id="get-expire"),
+        pytest.param(["GET k", "EXPIRE k 900"] * 50, [VALUE, True] * 50, 5, 5, id="get-expire"),
         pytest.param(["GETEX k EX 900"] * 50, [VALUE] * 50, 2, 2, id="getex"),
     ],
 )

@@ -15,6 +15,7 @@ mod reject;
 mod replay;
 mod resolve;
 mod sampling;
+mod segment;
 mod slot_import;
 
 pub use eviction::evict_for_input;
@@ -24,7 +25,7 @@ pub use prepared::{PreparedRequest, prefetch_cells, prefetch_entry, prepare};
 pub use replay::replay;
 pub use sampling::{count_keys, count_memcached_keys};
 
-use pycluster_protocol::proxy_link::SHARED_BYTES_MAX;
+use pycluster_protocol::proxy_link::{SHARED_BYTES_MAX, SKIPPED_REPLY};
 use pycluster_protocol::{CommandError, CommandSpec, Entry, FirstKey, Flags};
 use pycluster_resp::slot::SlotIndex;
 use pycluster_resp::{Args, Mark, Reply};
@@ -56,12 +57,17 @@ pub fn run(
     args: Args<'_>,
     prepared: &PreparedRequest,
 ) -> Outcome {
+    const SPECIAL_FLAGS: SessionFlags =
+        SessionFlags::REPLY_SKIP_NEXT.union(SessionFlags::NO_DISK_WAIT).union(SessionFlags::SKIPS_SEGMENT);
     let start = ReplyStart::of(reply);
-    if session.flags.intersects(SessionFlags::REPLY_SKIP_NEXT | SessionFlags::NO_DISK_WAIT) {
+    if session.flags.intersects(SPECIAL_FLAGS) {
         if session.flags.contains(SessionFlags::REPLY_SKIP_NEXT) {
             session.flags.remove(SessionFlags::REPLY_SKIP_NEXT);
             session.flags.insert(SessionFlags::REPLY_SKIP);
-        } else if core.server.writes_wait_for_disk() {
+        } else if segment::is_skipped(session, args) {
+            reply.raw(SKIPPED_REPLY);
+            return Outcome::Done;
+        } else if session.flags.contains(SessionFlags::NO_DISK_WAIT) && core.server.writes_wait_for_disk() {
             return disk_wait::run_or_refuse(core, session, reply, args, prepared);
         }
     }

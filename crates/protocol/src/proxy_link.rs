@@ -20,6 +20,15 @@
 //! - A request that would wait for the disk is rejected with [`DISK_WAIT_ERROR`], or answered with [`DISK_READ_REPLY`].
 //!   The proxy repeats it on a *write link*, a second shared link on which requests may wait for the disk.
 //!
+//! A *segment* is a run of one client's requests between two [`SEGMENT_COMMAND`]s. Its writes may follow reads of the same
+//! keys, although the proxy does not have those replies yet:
+//!
+//! - Such a read has a token, and the node records its reply. A retry, which is never in a segment, gets the recorded
+//!   reply. If there is no record, no later write has run, and the read runs again.
+//! - If the node cannot record a reply, or rejects a request, it answers that request as usual and *interrupts* the
+//!   segment: the remaining requests get [`SKIPPED_REPLY`].
+//! - A node of release 0.8.0 rejects the command with a syntax error, and closes the link. It does replay the records.
+//!
 //! A *dedicated link* represents one client of a Redis port, and a *tracking link* receives the invalidations for
 //! one client of a cache port. On these links, each request has exactly one reply:
 //!
@@ -40,6 +49,10 @@ pub const SHARED_BYTES_MAX: usize = 256 << 10;
 pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
 /// The reply to a read that depends on the disk. It does not close the link.
 pub const DISK_READ_REPLY: &[u8] = b"?DISKREAD\r\n";
+/// The reply to a request of an interrupted segment, which has not run. It does not close the link.
+pub const SKIPPED_REPLY: &[u8] = b"?TRYAGAIN skipped\r\n";
+/// The size of the largest reply to a read that a node records.
+pub const RECORDED_REPLY_BYTES_MAX: usize = 4 << 10;
 /// The rejections of a write that would wait for the disk, and of one that waits for its key.
 pub const DISK_WAIT_ERROR: &[u8] = b"DISKWAIT its primary waits for the disk";
 pub const KEY_WAIT_ERROR: &[u8] = b"KEYWAIT its primary is serializing the key";
@@ -87,6 +100,10 @@ pub const CONTINUE_BEGIN: &[u8] = b"BEGIN";
 /// Like [`CONTINUE_BEGIN`], but the proxy has so far discarded all messages of this link except keyspace events.
 pub const CONTINUE_BEGIN_HOME: &[u8] = b"HOME";
 pub const CONTINUE_END: &[u8] = b"END";
+/// `phase`: begins or ends a segment.
+pub const SEGMENT_COMMAND: &[u8] = b"LINKSEGMENT";
+pub const SEGMENT_BEGIN: &[u8] = b"BEGIN";
+pub const SEGMENT_END: &[u8] = b"END";
 /// An unsolicited notice of a planned step on a subscriber's link.
 pub const DEPARTURE_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions are moving\r\n";
 /// The handshake option that precedes a number, which identifies the client of a subscription link on all nodes. On a

@@ -8,7 +8,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
 
 use super::proxy_link::is_memcached_request;
-use super::{PreparedRequest, ReplyStart, finish, own_link, run_plain};
+use super::{PreparedRequest, ReplyStart, finish, own_link, run_plain, run_with_token, segment};
 use crate::Outcome;
 
 /// Runs a request while writes wait for the disk, unless it would wait too.
@@ -21,24 +21,29 @@ pub(super) fn run_or_refuse(
     prepared: &PreparedRequest,
 ) -> Outcome {
     let flags = prepared.entry.map_or(Flags::empty(), |entry| entry.spec.flags);
-    if prepared.has_token || core.server.may_append(flags) {
+    if segment::has_write_token(session, prepared) || core.server.may_append(flags) {
         return halt(session, reply);
     }
     let start = ReplyStart::of(reply);
-    let mut outcome = run_plain(core, session, reply, args, prepared);
+    let mut outcome = if prepared.has_token {
+        run_with_token(core, session, reply, args, prepared)
+    } else {
+        run_plain(core, session, reply, args, prepared)
+    };
     // A read waits if it has a side effect, such as a new expiry time, or if it reveals an unconfirmed write.
     let would_wait = match outcome {
         Outcome::Postponed => session.waiting == WaitReason::Pause,
         _ => session.waiting == WaitReason::No && core.server.awaits_fsync(session),
     };
     if would_wait && !session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY) {
-        // Without a token, these requests are reads, which the proxy can repeat.
+        // Without the token of a write, these requests are reads, which the proxy can repeat.
         let is_read = flags.contains(Flags::READONLY)
             || prepared.entry.is_some_and(|entry| entry.spec.name == "exec")
             || is_memcached_request(session, args);
         if is_read && !session.flags.contains(SessionFlags::MULTI) {
             reply.truncate(start.mark);
             reply.raw(DISK_READ_REPLY);
+            segment::interrupt(session);
             (session.waiting, session.revealed_offset, outcome) = (WaitReason::No, 0, Outcome::Done);
         } else if outcome == Outcome::Postponed {
             session.waiting = WaitReason::No;

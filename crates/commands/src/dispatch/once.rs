@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::prepared::PreparedRequest;
 use super::reject::{reject, reject_oversized, reject_unresolved};
 use super::resolve::resolve;
-use super::{Invocation, check, own_link, proxy_link, run_invocation, run_plain};
+use super::{Invocation, check, own_link, proxy_link, run_invocation, run_plain, segment};
 use crate::call::Call;
 use crate::once::{replay_reply, run_and_record};
 use crate::{Outcome, execute_with, handler};
@@ -73,6 +73,10 @@ fn run_attempt(
             return Outcome::Done;
         }
     };
+    if segment::is_read(session, entry.spec) {
+        let invocation = Invocation { args, entry, first_key: inner.first_key, flags: entry.spec.flags };
+        return segment::run_read(core, session, reply, wrapped, invocation);
+    }
     // DISCARD resolves the token of an EXEC without executing it, so it passes the same checks.
     let is_discard = entry.spec.name == "discard" && session.flags.contains(SessionFlags::MULTI);
     let entry = is_discard.then(|| core.server.commands.registry.find(b"exec")).flatten().unwrap_or(entry);
@@ -124,7 +128,7 @@ fn run_memcached_with_token(
 
 /// Returns the table entry of ONCE itself, under which replays and rejected tokens are counted.
 #[cold]
-fn once_entry(core: &Core) -> Entry {
+pub(super) fn once_entry(core: &Core) -> Entry {
     core.server.commands.registry.find(b"once").expect("ONCE should be in the command table")
 }
 
@@ -154,6 +158,18 @@ fn parse_request(
     {
         return Err(CommandError::READ_ONLY);
     }
+    parse_command_token(core, session, reply, wrapped, invocation)
+}
+
+/// Returns the token of a command, with the command's fingerprint and slot.
+#[inline]
+pub(super) fn parse_command_token(
+    core: &Core,
+    session: &Session,
+    reply: &Reply,
+    wrapped: Args<'_>,
+    invocation: Invocation<'_>,
+) -> Result<TokenRequest, CommandError> {
     let slot = core.server.identity.cluster.then(|| slot_of(session, invocation)).flatten();
     parse_token(session, wrapped, fingerprint(session, reply, invocation), slot)
 }
@@ -223,7 +239,11 @@ fn slot_of(session: &Session, invocation: Invocation<'_>) -> Option<SlotIndex> {
 
 /// Returns whether the token has been executed, or an error if that is unknown.
 #[inline]
-fn is_executed(core: &Core, session: &Session, request: &TokenRequest) -> Result<bool, CommandError> {
+pub(super) fn is_executed(
+    core: &Core,
+    session: &Session,
+    request: &TokenRequest,
+) -> Result<bool, CommandError> {
     let (table, now_ms) = (&core.keyspace.once, core.server.now.unix_ms());
     let is_waiting = || core.server.waiting.blocking.is_waiting(request.token, session.id);
     let cause = match table.state_of(request.token, now_ms, core.server.config.once_limits()) {

@@ -4,7 +4,7 @@
 use pycluster_protocol::proxy_link::{
     CACHING_COMMAND, CLIENT_COMMAND, CONTINUE_BEGIN_HOME, CONTINUE_COMMAND, CONTINUE_END, DISCONNECTED_REPLY,
     OWN_LINK_PREFIX, PUSH_PREFIX, READY_COMMAND, REJECT_COMMAND, REPLACE_COMMAND, RETRIED_COMMAND,
-    SCRIPT_COMMAND, TRACKING_COMMAND, is_transient,
+    SCRIPT_COMMAND, SEGMENT_COMMAND, TRACKING_COMMAND, is_transient,
 };
 use pycluster_protocol::{CommandError, Entry, Flags, Group};
 use pycluster_resp::{Args, Reply, parse_i64};
@@ -15,7 +15,7 @@ use pycluster_store::once::Token;
 
 use super::prepared::PreparedRequest;
 use super::reject::reject;
-use super::{Invocation, ReplyStart, proxy_link};
+use super::{Invocation, ReplyStart, proxy_link, segment};
 use crate::{Outcome, execute, registry};
 
 /// Returns whether a request that is not in the command table is one of this module's.
@@ -24,9 +24,10 @@ pub(super) fn is_request(session: &Session, args: Args<'_>) -> bool {
 }
 
 /// Runs a request for which [`is_request`] is true.
-#[cold]
+#[inline(never)]
 pub(super) fn run(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
     match (args.get(0), args.len()) {
+        (SEGMENT_COMMAND, 2) => segment::delimit(session, reply, args.get(1)),
         (CLIENT_COMMAND, 9) if !session.flags.contains(SessionFlags::DEDICATED_LINK) => {
             dedicate(core, session, reply, args)
         }

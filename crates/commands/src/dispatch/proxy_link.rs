@@ -18,6 +18,7 @@ use super::memcached::{prepare_memcached, run_verb};
 use super::memcached_binary::{prepare_memcached_binary, run_operation};
 use super::memcached_login::is_login;
 use super::prepared::PreparedRequest;
+use super::segment::has_write_token;
 use crate::Outcome;
 use crate::memcached::find;
 
@@ -53,7 +54,8 @@ pub(super) fn withhold_large_reply(
 ) {
     // The proxy adds a token to every request that is unsafe to repeat.
     let is_complete = session.waiting == WaitReason::No && session.partial_reply.is_none();
-    if session.flags.contains(SessionFlags::SHARED_LINK) && is_complete && !prepared.has_token {
+    if session.flags.contains(SessionFlags::SHARED_LINK) && is_complete && !has_write_token(session, prepared)
+    {
         reply.truncate(start);
         reply.raw(LARGE_REPLY);
     }

@@ -6,7 +6,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags};
 use pycluster_server::cluster::ownership::cluster_slot;
 
-use super::{own_link, proxy_link, slot_import};
+use super::{own_link, proxy_link, segment, slot_import};
 use crate::{Outcome, registry};
 
 /// Rejects a command without running it. `id` is its command table id, if it is known.
@@ -32,6 +32,8 @@ pub(super) fn reject(
     } else if session.flags.contains(SessionFlags::MULTI) {
         core.server.transactions.get_or_create(session).abort();
     }
+    // A rejected write leaves no record, so its retry could run after the later requests of its segment.
+    segment::interrupt(session);
     session.revealed_offset = 0;
     if depends_on_keys(&error) {
         core.server.add_reply_dependency(session, None);

@@ -68,6 +68,10 @@ pub(crate) struct Backend {
     pub(crate) unflushed: Vec<Key>,
     /// The link to which an operation is being written. A panic would leave a part of a request in its output.
     pub(crate) link_being_written: Key,
+    /// The links on which the segment that is being sent has begun (`client/segment.rs`).
+    pub(crate) links_in_segment: Vec<Key>,
+    /// The ID of a node whose release has no segments. No segment is sent while it is in the routes.
+    pub(crate) node_without_segments: Option<u64>,
     pub(crate) pools: HashMap<Profile, Rc<Pool>>,
     /// A token source for each node, so that a hung node does not delay the acknowledgements to the others.
     pub(crate) token_sources: Vec<TokenSource>,
@@ -108,6 +112,8 @@ impl Backend {
             links: Table::default(),
             unflushed: Vec::new(),
             link_being_written: Key::default(),
+            links_in_segment: Vec::new(),
+            node_without_segments: None,
             pools: HashMap::new(),
             token_sources: Vec::new(),
             slow_nodes: Vec::new(),
@@ -274,6 +280,7 @@ impl Backend {
         let previous = std::mem::replace(&mut self.routes, routes);
         self.links.values_mut().for_each(|link| link.pool.links.borrow_mut().clear());
         self.pools.values().for_each(|pool| pool.links.borrow_mut().clear());
+        self.node_without_segments.take_if(|id| self.routes.index_of(*id).is_none());
         let mut obsolete = Vec::new();
         for link in self.links.values_mut() {
             let was_primary =

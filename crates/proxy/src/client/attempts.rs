@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use pycluster_protocol::error_code;
 use pycluster_protocol::proxy_link::{
-    DISK_READ_REPLY, DISK_WAIT_ERROR, KEY_WAIT_ERROR, LARGE_REPLY, SHARED_BYTES_MAX, is_transient,
+    DISK_READ_REPLY, DISK_WAIT_ERROR, KEY_WAIT_ERROR, LARGE_REPLY, SHARED_BYTES_MAX, SKIPPED_REPLY,
+    is_transient,
 };
 use pycluster_resp::frames::{error_text, is_null};
 use pycluster_resp::{Reply, parse_i64};
@@ -44,7 +45,12 @@ impl Client {
             self.batch.store(index, StoredReply::Buffered(0..0));
             self.batch.head += 1;
         } else {
+            // The retry of an earlier read repeats this one, which then needs its record.
+            let operation = &mut self.batch.operations[index];
+            let token =
+                operation.token.take_if(|_| self.schedule.has_failures && operation.kind == Kind::Read);
             self.batch.complete(index, reply);
+            self.batch.operations[index].token = token;
         }
     }
 
@@ -79,10 +85,14 @@ impl Client {
                 }
             }
             // A key that migrates on its own leaves the token's record behind, so the write could run twice.
-            b"ASK" if operation.may_have_run && operation.token.is_some() => {
+            b"ASK"
+                if operation.may_have_run && operation.token.is_some() && operation.kind == Kind::Write =>
+            {
                 return self.complete_with_error(index, RECORD_LOST_ERROR);
             }
             b"ASK" => {
+                // The node has no record of the read, so it has run no later write.
+                operation.token.take_if(|_| operation.kind == Kind::Read);
                 operation.details_mut().ask =
                     words.nth(1).and_then(|endpoint| backend.routes.redirect_target(endpoint))
             }
@@ -166,6 +176,8 @@ impl Client {
         }
         if reply == LARGE_REPLY {
             self.schedule.isolated_until_us = backend.now_us() + ISOLATION_US;
+        } else if reply == SKIPPED_REPLY {
+            self.receive_skip(backend, index);
         } else if reply == DISK_READ_REPLY {
             self.move_to_write_link(backend, index);
         } else if is_shortened && is_null(reply) && is_drained {

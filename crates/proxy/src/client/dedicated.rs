@@ -161,7 +161,7 @@ impl Client {
         self.receive_reply(backend, index, reply);
         let Some(dedicated) = self.dedicated.as_deref_mut() else { return };
         // The reply proves that the client is still connected and authenticated.
-        if dedicated.shareable_requests >= BUSY_REQUESTS && reply[0] != b'-' {
+        if dedicated.shareable_requests >= BUSY_REQUESTS && !matches!(reply[0], b'-' | b'?') {
             dedicated.shared_until_us = backend.now_us() + SHARING_LEASE_US;
         }
         // A retry needs the state that the link had before the operation, and must precede the later operations.

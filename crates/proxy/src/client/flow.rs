@@ -4,6 +4,8 @@
 //! of the next replies from the previous ones. If reads return far more than estimated, their replies are dropped,
 //! and the reads are repeated once the client has caught up.
 
+use pycluster_protocol::proxy_link::RECORDED_REPLY_BYTES_MAX;
+
 use super::Client;
 use super::batch::OPERATIONS_MAX;
 use super::operation::Kind;
@@ -72,6 +74,8 @@ impl Client {
         (is_early_in_burst || output_bytes + self.bytes_waiting_before(index) > REPLIES_BYTES_MAX)
             && operation.kind == Kind::Read
             && operation.lane == Lane::Shared
+            // The later writes may have run.
+            && (operation.token.is_none() || bytes > RECORDED_REPLY_BYTES_MAX)
     }
 
     /// Returns the size of the stored replies, or 0 if passing them on requires the reply to this operation.

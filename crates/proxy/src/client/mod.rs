@@ -12,6 +12,7 @@ mod handoff;
 mod observe;
 mod operation;
 mod schedule;
+mod segment;
 mod session_state;
 mod state;
 mod streaming;

@@ -14,7 +14,8 @@ use crate::table::Key;
 /// How an operation is retried when its reply is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// It is repeated. A later write to its keys waits for its reply, so that a retry cannot see that write.
+    /// It is repeated. A retry must not see a later write to its keys, so that write waits for its reply, unless the
+    /// node records the reply (`segment.rs`).
     Read,
     /// It is repeated with the same idempotency token.
     Write,
@@ -157,6 +158,8 @@ pub(crate) struct Operation {
     pub(crate) needs_round: bool,
     /// The operation runs a script, and therefore needs a round whenever a subscription is unconfirmed.
     pub(crate) runs_script: bool,
+    /// The read gets a token if it is sent in the segment that is being sent.
+    pub(crate) needs_record: bool,
     pub encoding: Encoding,
     pub state: State,
     pub reply: StoredReply,
@@ -188,6 +191,7 @@ impl Operation {
             is_barrier: false,
             needs_round: kind == Kind::Publish,
             runs_script: false,
+            needs_record: false,
             encoding: Encoding::Verbatim,
             state: State::Waiting,
             reply: StoredReply::Buffered(0..0),

@@ -7,7 +7,7 @@
 //!   The failed ones are then sent again in order.
 //! - All operations in flight were routed with the same epoch and use the same kind of link. An operation that
 //!   follows an ASK redirect is sent alone, because the other operations of its slot go to another node.
-//! - A write waits for the replies of earlier reads of the same slot.
+//! - A write waits for the replies of earlier reads of the same slot, except in a segment (`segment.rs`).
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use super::Client;
 use super::batch::OPERATIONS_MAX;
 use super::closing::DRAIN_BLOCK_US;
 use super::operation::{Encoding, Kind, Operation, Role, Scope, State};
+use super::segment::Segment;
 use crate::backend::{Backend, Lane, Pending, RoundWaiter};
 use crate::redis::is_subscribing;
 use crate::routes::{Destination, Route};
@@ -42,7 +43,7 @@ pub(crate) const NOT_EXECUTED: &str = "; the command was not executed";
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     /// The index of the next operation to consider.
-    next: usize,
+    pub(super) next: usize,
     pub(crate) in_flight: usize,
     /// The routing epoch and the lane of the operations in flight.
     epoch: u64,
@@ -53,6 +54,8 @@ pub(crate) struct Schedule {
     read_mask: u64,
     /// The operations in flight are all PUBLISH commands or, on a dedicated link, have followed one.
     is_publishing: bool,
+    pub(super) segment: Segment,
+    pub(super) no_segments_until_us: u64,
     pub(crate) has_failures: bool,
     /// The number of times that the batch has been retried.
     pub(super) retries: u32,
@@ -93,7 +96,21 @@ impl Client {
             }
             self.begin_retry(backend);
         }
-        while self.schedule.next < self.batch.operations.len()
+        if self.schedule.in_flight == 0 {
+            self.schedule.segment = Segment::None;
+            if self.schedule.next + 1 < self.batch.operations.len() {
+                self.send_segment(backend);
+            }
+        }
+        if self.schedule.segment == Segment::None {
+            self.send_until(backend, self.batch.operations.len());
+        }
+    }
+
+    /// Sends the operations before index `end` until one must wait.
+    pub(super) fn send_until(&mut self, backend: &mut Backend, end: usize) {
+        // A timeout can truncate the batch.
+        while self.schedule.next < end.min(self.batch.operations.len())
             && self.schedule.paused_until_us <= backend.now_us()
         {
             let index = self.schedule.next;
@@ -128,9 +145,17 @@ impl Client {
                 }
                 (State::Waiting, Scope::All) => (repeats_any, repeats_all) = (true, true),
                 (_, Scope::Slot(slot)) if !repeats_all && !repeated.contains(slot) => {}
-                _ if repeats_any => operation.state = State::Waiting,
+                _ if repeats_any => {
+                    operation.state = State::Waiting;
+                    if operation.token.is_some() {
+                        operation.may_have_run = true;
+                        operation.details_mut();
+                    }
+                }
                 _ => {}
             }
+            // Only the retry of a read that may have been recorded needs its token.
+            operation.token.take_if(|_| operation.state == State::Done || !operation.may_have_run);
         }
     }
 
@@ -225,6 +250,7 @@ impl Client {
                 !schedule.is_publishing || self.batch.operations[index - 1].route != operation.route
             }
             _ if schedule.read_mask & operation.scope.mask() == 0 => false,
+            _ if schedule.segment == Segment::Sending => false,
             Kind::Write | Kind::Idempotent | Kind::Unrepeatable => {
                 let earlier = &self.batch.operations[self.batch.head..index];
                 let conflicts = |other: &Operation| {
@@ -284,6 +310,9 @@ impl Client {
         }
         if kind == Kind::Write && operation.token.is_none() {
             self.assign_token(backend, index, node);
+        }
+        if self.schedule.segment == Segment::Sending {
+            self.add_to_segment(backend, index, node, key);
         }
         backend.link_being_written = key;
         if has_details {

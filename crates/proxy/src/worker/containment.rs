@@ -1,7 +1,7 @@
 //! Confines a panic to the connections whose state is in doubt.
 //!
 //! A panic in the code of one client closes that client, its own links, and a shared link that holds a part of its
-//! request. A panic in the code of a link closes that link and its owner. The other clients of a closed shared link retry
+//! request or segment. A panic in the code of a link closes that link and its owner. The other clients of a closed shared link retry
 //! their operations, as after a network failure. Any other panic stops the process, which the supervisor restarts.
 
 use std::any::Any;
@@ -67,7 +67,9 @@ impl Worker {
             self.remove_client(key);
         }
         let half_written = std::mem::take(&mut self.backend.link_being_written);
-        self.close_link(half_written, &internal_error());
+        for link in std::mem::take(&mut self.backend.links_in_segment).into_iter().chain([half_written]) {
+            self.close_link(link, &internal_error());
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use pycluster_protocol::proxy_link::{
-    DEPARTURE_NOTICE, DISK_READ_REPLY, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX, is_transient,
+    DEPARTURE_NOTICE, DISK_READ_REPLY, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX, SKIPPED_REPLY,
+    is_transient,
 };
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
@@ -179,7 +180,7 @@ impl Worker {
         }
         let unexpected = || LinkFailure::Lost("its primary sent an unexpected reply".to_owned());
         let pending = link.pending.front_mut().ok_or_else(unexpected)?;
-        if frame[0] == HALT_BYTE && frame != LARGE_REPLY && frame != DISK_READ_REPLY {
+        if frame[0] == HALT_BYTE && ![LARGE_REPLY, DISK_READ_REPLY, SKIPPED_REPLY].contains(&frame) {
             let (pending, error) = (*pending, frame[1..].trim_ascii_end());
             link.pending.pop_front();
             if self.clients.get(pending.client).is_some() {
@@ -191,6 +192,8 @@ impl Worker {
                 && let Some(client) = self.clients.get_mut(link.owner)
             {
                 redis::fail_restore(client, &mut self.backend, error);
+            } else if error == CommandError::SYNTAX.as_bytes() {
+                self.backend.node_without_segments = Some(link.node_id);
             }
             return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
         }

@@ -131,6 +131,10 @@ bitflags! {
         const NO_DISK_WAIT = 1 << 46;
         /// The proxy's shared link refuses a write that keeps waiting for its key.
         const NO_KEY_WAIT = 1 << 47;
+        /// LINKSEGMENT: the proxy's requests belong to a segment.
+        const IN_SEGMENT = 1 << 48;
+        /// The segment has been interrupted, so its remaining requests do not run.
+        const SKIPS_SEGMENT = 1 << 49;
 
         /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;

@@ -18,6 +18,7 @@ use crate::client::NOT_EXECUTED;
 pub(super) struct History {
     pub successes_count: usize,
     pub errors_count: usize,
+    pub replayed_reads_count: usize,
     /// The writes whose replies state that they have not run. They must not run later either.
     pub refused: Vec<usize>,
 }

@@ -51,6 +51,8 @@ pub(super) struct Cluster {
     directory: TempDir,
     /// The routes have changed since the proxy last got them.
     pub has_new_routes: bool,
+    /// Every second incarnation runs release 0.8.0.
+    pub has_mixed_releases: bool,
 }
 
 impl Cluster {
@@ -64,6 +66,7 @@ impl Cluster {
             incarnations_count: 0,
             directory: TempDir::new(),
             has_new_routes: false,
+            has_mixed_releases: false,
         };
         (0..shards_count).for_each(|shard| cluster.start_primary(shard));
         cluster
@@ -133,6 +136,7 @@ impl Cluster {
                 fault: (now_us < node.faulty_until_us).then_some(node.fault),
                 now_us,
                 is_sharded: self.is_sharded,
+                has_segments: !self.has_mixed_releases || node.run_id % 2 == 1,
                 slots: slots_of(&self.owners, node),
                 // Each process of a real node starts with a random version.
                 slots_version: self.slots_version + ((node.run_id as u64) << 32),
@@ -174,6 +178,7 @@ impl Cluster {
     }
 
     fn start_primary(&mut self, shard: usize) {
+        self.data.lose_latest_read_records();
         self.incarnations_count += 1;
         let run_id = self.incarnations_count;
         let path = self.directory.path().join(run_id.to_string());

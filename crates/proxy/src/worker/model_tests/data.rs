@@ -50,6 +50,10 @@ pub(super) struct Data {
     /// The highest tag that has been written to each register.
     latest: HashMap<(usize, usize), usize>,
     pub sessions: HashMap<Vec<u8>, Session>,
+    /// The sessions and sequence numbers of the reads that were recorded after the latest write.
+    pub latest_read_records: Vec<(Vec<u8>, usize)>,
+    /// The number of retried reads that have got their recorded reply.
+    pub replayed_reads_count: usize,
     pub messages_count: usize,
 }
 
@@ -75,6 +79,14 @@ impl Data {
 
     pub(super) fn execute(&mut self, tag: usize) {
         assert!(self.executed.insert(tag), "write {tag} has run twice");
+        self.latest_read_records.clear();
+    }
+
+    /// Loses the end of the replication stream, as far as it holds no write.
+    pub(super) fn lose_latest_read_records(&mut self) {
+        for (session, sequence) in self.latest_read_records.drain(..) {
+            self.sessions.entry(session).or_default().replies.remove(&sequence);
+        }
     }
 }
 

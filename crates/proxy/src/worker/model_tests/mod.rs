@@ -1,7 +1,7 @@
 //! A model test: real workers serve generated clients from scripted nodes that fail at every step.
 //!
 //! It checks that nothing panics, that each request gets its own reply or a closed connection, that no write runs twice,
-//! out of order or after it was refused, and that the proxy recovers and frees everything once the faults end.
+//! out of order or after it was refused, that no read sees a later write, and that the proxy recovers and frees everything once the faults end.
 //!
 //! `PYCLUSTER_MODEL_SEED` selects the first seed, and `PYCLUSTER_MODEL_SECONDS` replaces the fixed number of seeds.
 
@@ -43,20 +43,23 @@ fn each_request_gets_its_own_reply_or_a_closed_connection() {
     let first_seed = setting("PYCLUSTER_MODEL_SEED").unwrap_or(0);
     let deadline =
         setting("PYCLUSTER_MODEL_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let (mut seed, mut successes_count, mut errors_count) = (first_seed, 0, 0);
+    let (mut seed, mut successes_count, mut errors_count, mut replays_count) = (first_seed, 0, 0, 0);
     loop {
         let Ok(history) = catch_unwind(|| Simulation::new(seed).run()) else {
             panic!("replay the failure with PYCLUSTER_MODEL_SEED={seed} PYCLUSTER_MODEL_SECONDS=0");
         };
         (successes_count, errors_count) =
             (successes_count + history.successes_count, errors_count + history.errors_count);
+        replays_count += history.replayed_reads_count;
         seed += 1;
         if deadline.map_or(seed - first_seed == case_count(SEEDS_COUNT).into(), |end| Instant::now() >= end) {
             break;
         }
     }
-    println!("seeds {first_seed}..{seed}: checked {successes_count} replies and {errors_count} errors");
-    assert!(successes_count > errors_count || deadline.is_some());
+    println!(
+        "seeds {first_seed}..{seed}: checked {successes_count} replies, {errors_count} errors and {replays_count} replayed reads"
+    );
+    assert!((successes_count > errors_count && replays_count > 0) || deadline.is_some());
 }
 
 fn port_options(purpose: Purpose, is_sharded: bool, is_memcached: bool) -> PortOptions {
@@ -104,7 +107,8 @@ impl Simulation {
         if dice.fault_interval > 0 {
             options.timeout_us = dice.pick(&[100_000, 300_000, 1_000_000]);
         }
-        let cluster = Cluster::new(if is_sharded { 1 + dice.below(3) } else { 1 }, is_sharded);
+        let mut cluster = Cluster::new(if is_sharded { 1 + dice.below(3) } else { 1 }, is_sharded);
+        cluster.has_mixed_releases = dice.one_in(4);
         Self {
             dice,
             now_us: START_US,
@@ -147,7 +151,7 @@ impl Simulation {
         });
         let ran = self.history.refused.iter().find(|tag| self.cluster.data.executed.contains(tag));
         assert_eq!(ran, None, "a write has run although its reply denied that");
-        self.history
+        History { replayed_reads_count: self.cluster.data.replayed_reads_count, ..self.history }
     }
 
     fn connect(&mut self, is_strict: bool) {

@@ -7,7 +7,8 @@ use std::os::unix::net::UnixStream;
 
 use pycluster_protocol::proxy_link::{
     CLIENT_COMMAND, DISCONNECTED_REPLY, DISK_READ_REPLY, LARGE_REPLY, NO_DISK_WAIT_OPTION,
-    NO_KEY_WAIT_OPTION, PUSH_PREFIX, SHARED_BYTES_MAX,
+    NO_KEY_WAIT_OPTION, PUSH_PREFIX, RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN, SEGMENT_COMMAND,
+    SHARED_BYTES_MAX, SKIPPED_REPLY,
 };
 use pycluster_resp::frames::{FrameScanner, bulk_strings};
 use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
@@ -40,6 +41,7 @@ pub(super) struct Context<'a> {
     pub fault: Option<Fault>,
     pub now_us: u64,
     pub is_sharded: bool,
+    pub has_segments: bool,
     /// Empty for a replica.
     pub slots: Vec<(u16, u16)>,
     pub slots_version: u64,
@@ -47,6 +49,13 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// Returns whether a command has a token although the node treats it as a read.
+    fn is_read_with_token(&self, command: &Command) -> bool {
+        self.has_segments
+            && command[0] == b"ONCE"
+            && command.get(4).is_some_and(|name| name == b"GET" || name == b"MGET")
+    }
+
     fn owns(&self, slot: SlotIndex) -> bool {
         self.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot.get()))
     }
@@ -54,7 +63,7 @@ impl Context<'_> {
 
 type Command = Vec<Vec<u8>>;
 
-/// What happens to a request that depends on a stalled disk or a held key.
+/// What happens to a request that depends on a stalled disk or a held key, or is in an interrupted segment.
 enum Wait {
     Postponed,
     Refused(Vec<u8>),
@@ -70,6 +79,8 @@ pub(super) struct NodeLink {
     is_dedicated: bool,
     refuses_disk_waits: bool,
     refuses_key_waits: bool,
+    is_in_segment: bool,
+    skips_segment: bool,
     protocol: Protocol,
     database: usize,
     transaction: Option<Vec<Command>>,
@@ -90,6 +101,8 @@ impl NodeLink {
             is_dedicated: false,
             refuses_disk_waits: false,
             refuses_key_waits: false,
+            is_in_segment: false,
+            skips_segment: false,
             protocol: Protocol::Resp2,
             database: 0,
             transaction: None,
@@ -150,7 +163,10 @@ impl NodeLink {
     }
 
     fn wait_for(&mut self, node: &Context<'_>, command: &Command) -> Option<Wait> {
-        let is_write = command[0] == b"ONCE" && command.len() > 4;
+        if self.skips_segment && command[0] != SEGMENT_COMMAND {
+            return Some(Wait::Refused(SKIPPED_REPLY.to_vec()));
+        }
+        let is_write = command[0] == b"ONCE" && command.len() > 4 && !node.is_read_with_token(command);
         let has_slow_key = keys_of(command).iter().any(|key| key.starts_with(b"{0}"));
         let is_slow_read = has_slow_key && !is_write && self.transaction.is_none();
         match node.fault? {
@@ -158,6 +174,7 @@ impl NodeLink {
                 Some(Wait::Refused(self.halt("DISKWAIT injected")))
             }
             Fault::StalledDisk if is_slow_read && self.refuses_disk_waits => {
+                self.skips_segment = self.is_in_segment;
                 Some(Wait::Refused(DISK_READ_REPLY.to_vec()))
             }
             Fault::StalledDisk if is_write || is_slow_read => Some(Wait::Postponed),
@@ -189,12 +206,20 @@ impl NodeLink {
             _ if !self.has_handshake => self.accept_handshake(command),
             [once, session, sequence, acknowledged, wrapped @ ..] if once == b"ONCE" => {
                 let ([sequence], [acknowledged]) = (numbers(sequence), numbers(acknowledged));
-                self.run_once(node, &Token { session: session.clone(), sequence, acknowledged }, wrapped)
+                let token = Token { session: session.clone(), sequence, acknowledged };
+                if node.is_read_with_token(command) {
+                    self.run_read(node, &token, wrapped)
+                } else {
+                    self.run_once(node, &token, wrapped)
+                }
             }
-            _ => match self.run(node, command) {
-                reply if self.is_shared && reply.len() > SHARED_BYTES_MAX => LARGE_REPLY.to_vec(),
-                reply => reply,
-            },
+            [name, _] if name == SEGMENT_COMMAND && !node.has_segments => self.halt("ERR syntax error"),
+            [name, phase] if name == SEGMENT_COMMAND => {
+                assert_ne!(self.is_in_segment, phase == SEGMENT_BEGIN, "segments must not overlap");
+                (self.is_in_segment, self.skips_segment) = (phase == SEGMENT_BEGIN, false);
+                b"+OK\r\n".to_vec()
+            }
+            _ => self.run_repeatable(node, command),
         };
         if !self.is_halted && node.dice.injects_fault(weight) {
             match node.dice.below(5) {
@@ -253,6 +278,37 @@ impl NodeLink {
         self.refuses_key_waits = options.contains(NO_KEY_WAIT_OPTION);
         self.protocol = if options.contains("resp3") { Protocol::Resp3 } else { Protocol::Resp2 };
         b"$7\r\ndefault\r\n".to_vec()
+    }
+
+    fn run_repeatable(&mut self, node: &mut Context<'_>, command: &[Vec<u8>]) -> Vec<u8> {
+        match self.run(node, command) {
+            reply if self.is_shared && reply.len() > SHARED_BYTES_MAX => LARGE_REPLY.to_vec(),
+            reply => reply,
+        }
+    }
+
+    fn run_read(&mut self, node: &mut Context<'_>, token: &Token, command: &[Vec<u8>]) -> Vec<u8> {
+        let session = node.data.sessions.entry(token.session.clone()).or_default();
+        session.acknowledged = session.acknowledged.max(token.acknowledged);
+        let is_expired = session.is_expired || token.sequence < session.acknowledged;
+        let recorded = session.replies.get(&token.sequence).cloned();
+        let is_new = !is_expired && recorded.is_none();
+        if !self.is_in_segment && !is_new {
+            node.data.replayed_reads_count += usize::from(!is_expired);
+            return recorded.filter(|_| !is_expired).unwrap_or_else(|| self.halt("TOKENEXPIRED session"));
+        }
+        let reply = self.run_repeatable(node, command);
+        if !self.is_in_segment || self.is_halted {
+            return reply;
+        }
+        let is_small = reply.len() <= RECORDED_REPLY_BYTES_MAX && reply != LARGE_REPLY;
+        self.skips_segment = !is_new || !is_small || node.dice.one_in(100);
+        if !self.skips_segment {
+            let session = node.data.sessions.entry(token.session.clone()).or_default();
+            session.replies.insert(token.sequence, reply.clone());
+            node.data.latest_read_records.push((token.session.clone(), token.sequence));
+        }
+        if node.dice.injects_fault(2) { b"-NOACK the reply was not confirmed\r\n".to_vec() } else { reply }
     }
 
     fn run_once(&mut self, node: &mut Context<'_>, token: &Token, command: &[Vec<u8>]) -> Vec<u8> {

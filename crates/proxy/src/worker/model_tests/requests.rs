@@ -116,6 +116,7 @@ impl Generator {
                     self.push(&["GET", &access.key()], Expected::Value, &[(access, false)]);
                 }
             }
+            26..30 => self.push_reads_and_writes(dice),
             _ => self.push_single(dice, true),
         }
     }
@@ -136,6 +137,22 @@ impl Generator {
         } else {
             let value = "v".repeat(if may_be_large { padding(dice) } else { 1 });
             self.push(&["GETSET", &access.key(), &value], Expected::Value, &[(access, true)]);
+        }
+    }
+
+    /// Adds a pipeline that reads registers and then writes them. Few of its replies are too large to record.
+    fn push_reads_and_writes(&mut self, dice: &mut Dice) {
+        for _ in 0..=dice.below(20) {
+            let (group, may_be_large) = (dice.below(GROUPS_COUNT), dice.one_in(4));
+            for _ in 0..=dice.below(2) {
+                let read = Access { group, ..self.access(dice, may_be_large) };
+                self.push(&["GET", &read.key()], Expected::Value, &[(read, false)]);
+            }
+            if dice.one_in(8) {
+                self.push_multi_key(dice);
+            }
+            let write = Access { group, ..self.access(dice, false) };
+            self.push(&["GETSET", &write.key(), "v"], Expected::Value, &[(write, true)]);
         }
     }
 

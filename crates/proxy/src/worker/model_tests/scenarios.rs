@@ -177,3 +177,29 @@ fn write_that_waits_for_its_key_does_not_delay_the_writes_of_other_clients() {
     scenario.cluster.set_fault(0, Fault::HeldKeys, 0);
     assert_eq!(scenario.exchange("", FEW_STEPS), "$6\r\n3:0:0:\r\n$6\r\n4:0:3:\r\n");
 }
+
+const READS_AND_WRITES: &str =
+    "GET {1}:1:2:0\r\nGETSET {1}:1:3:0 v\r\nGET {1}:1:4:0\r\nGETSET {1}:1:5:0 v\r\n";
+const THEIR_REPLIES: &str = "$6\r\n2:0:0:\r\n$6\r\n3:0:0:\r\n$6\r\n4:0:3:\r\n$6\r\n5:0:3:\r\n";
+
+#[test]
+fn retried_reads_get_their_recorded_replies_after_later_writes_have_run() {
+    for purpose in [Purpose::Redis, Purpose::Cache] {
+        let mut scenario = Scenario::connect(purpose, 1);
+        scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
+        scenario.exchange("", FEW_STEPS);
+        assert_eq!(scenario.exchange(READS_AND_WRITES, FEW_STEPS), "");
+        assert!(scenario.cluster.data.executed.contains(&5));
+        scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
+        assert_eq!(scenario.exchange("", FEW_STEPS), THEIR_REPLIES);
+    }
+}
+
+#[test]
+fn writes_wait_for_their_reads_at_a_node_without_segments() {
+    let mut scenario = Scenario::connect(Purpose::Cache, 2);
+    scenario.cluster.has_mixed_releases = true;
+    let received = scenario.exchange(&READS_AND_WRITES.replace("{1}", "{0}"), FEW_STEPS);
+    assert_eq!(received, THEIR_REPLIES);
+    assert!(scenario.port.workers[0].backend.node_without_segments.is_some());
+}

@@ -1,0 +1,136 @@
+"""A pipeline's writes do not wait for its reads, and the reads succeed whatever happens to the writes."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import attrs
+import pytest
+from differential.wire import Wire
+from proxy.clusters import ProxiedCluster, connect, proxied_cluster
+from proxy.comparison import commands
+from proxy.redis_port import call, send
+from support.processes import kill_process, suspended
+from support.waiting import WAIT_TIMEOUT_S, wait_until
+
+from pycluster.supervisor.monitoring.report.report import NodeReport
+
+pytestmark = pytest.mark.extended("the proxy's model test and the engine's tests of segments")
+
+PIPELINE = ("GET k", "INCR k") * 3
+REPLIES = [b"0", b"1", b"1", b"2", b"2", b"3"]
+
+
+@attrs.frozen
+class Port:
+    """A port whose key `k` is 0, with a client of the port and one of its primary."""
+
+    number: int
+    primary: NodeReport
+    wire: Wire
+    node: Any
+
+    def run(self, *lines: str) -> list[bytes]:
+        """Send a pipeline, and return the first word of each reply."""
+        return [reply.text.split()[0] for reply in self.wire.exchange(commands(*lines))]
+
+    def calls(self, command: str) -> int:
+        return int(self.node.info("commandstats").get(f"cmdstat_{command}", {"calls": 0})["calls"])
+
+    @contextmanager
+    def setting(self, name: str, value: str) -> Iterator[None]:
+        previous = self.node.config_get(name)[name]
+        self.node.config_set(name, value)
+        try:
+            yield
+        finally:
+            self.node.config_set(name, previous)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[ProxiedCluster]:
+    settings = {"consistency": "acknowledged", "ack-timeout": f"{WAIT_TIMEOUT_S * 1_000:.0f}"}
+    with proxied_cluster(nodes=2, replicas=1, settings=settings) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def numbers(cluster: ProxiedCluster) -> dict[str, int]:
+    return {kind: cluster.open_port(f"--{kind}-port") for kind in ("redis", "cache")}
+
+
+@pytest.fixture(params=["redis", "cache"])
+def port(request: pytest.FixtureRequest, cluster: ProxiedCluster, numbers: dict[str, int]) -> Iterator[Port]:
+    primary = cluster.plain_primary() if request.param == "redis" else cluster.primary_of("k")
+    with Wire(numbers[request.param]) as wire, connect(primary.port) as node:
+        assert call(wire, "SET k 0") == b"+OK\r\n"
+        yield Port(numbers[request.param], primary, wire, node)
+
+
+def test_each_command_runs_once(port: Port) -> None:
+    before = port.calls("get"), port.calls("incr")
+    assert port.run(*PIPELINE) == REPLIES
+    assert (port.calls("get"), port.calls("incr")) == (before[0] + 3, before[1] + 3)
+
+
+@pytest.mark.parametrize("size", [5_000, 300_000])
+def test_reply_that_is_too_large_to_record_is_answered_in_order(port: Port, size: int) -> None:
+    port.wire.call(b"SET", b"large", b"x" * size)
+    replies = port.run("GET large", "APPEND large y", *PIPELINE, "GET large", "DEL large")
+    assert replies == [b"x" * size, b"%d" % (size + 1), *REPLIES, b"x" * size + b"y", b"1"]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "code"), [("min-replicas-to-write", "5", b"NOREPLICAS"), ("maxmemory", "1", b"OOM")]
+)
+def test_reads_succeed_while_a_limit_refuses_writes(port: Port, name: str, value: str, code: bytes) -> None:
+    with port.setting(name, value):
+        assert port.run(*PIPELINE) == [b"0", code] * 3
+
+
+def test_reads_succeed_after_a_failed_save(port: Port) -> None:
+    obstacle = Path(port.node.config_get("dir")["dir"], f"temp-{port.primary.pid}.rdb")
+    with ExitStack() as stack:
+        stack.enter_context(port.setting("save", "3600 1"))
+        stack.enter_context(port.setting("stop-writes-on-bgsave-error", "yes"))
+        stack.callback(port.node.save)
+        obstacle.mkdir()
+        stack.callback(obstacle.rmdir)
+        with Wire(port.primary.port) as wire:
+            call(wire, "BGSAVE")
+        wait_until(lambda: port.node.info()["rdb_last_bgsave_status"] == "err", "the save to fail")
+        assert port.run(*PIPELINE) == [b"0", b"MISCONF"] * 3
+
+
+def test_reads_succeed_for_a_user_who_may_not_write(port: Port) -> None:
+    assert port.run("ACL SETUSER reader on >secret ~* +@read", "AUTH reader secret") == [b"OK"] * 2
+    assert port.run(*PIPELINE) == [b"0", b"NOPERM"] * 3
+
+
+def test_first_read_is_answered_during_a_write_pause(port: Port) -> None:
+    port.node.client_pause(int(WAIT_TIMEOUT_S * 2_000), all=False)
+    try:
+        send(port.wire, *PIPELINE)
+        assert port.wire.frames(1)[0].text == b"0"
+    finally:
+        port.node.client_unpause()
+    assert [frame.text for frame in port.wire.frames(5)] == REPLIES[1:]
+
+
+def test_first_read_does_not_wait_for_a_replica(cluster: ProxiedCluster, port: Port) -> None:
+    with suspended(cluster.wait_for_replica(port.primary).pid):
+        send(port.wire, *PIPELINE)
+        assert port.wire.frames(1)[0].text == b"0"
+    assert [frame.text for frame in port.wire.frames(5)] == REPLIES[1:]
+
+
+def test_new_primary_replays_the_reads_whose_writes_have_run(cluster: ProxiedCluster, port: Port) -> None:
+    replica, before = cluster.wait_for_replica(port.primary), port.calls("incr")
+    # The first write holds back all replies until the replica acknowledges it.
+    with suspended(replica.pid):
+        send(port.wire, "SET k 0", *PIPELINE)
+        wait_until(lambda: port.calls("incr") == before + 3, "all writes to run")
+        kill_process(port.primary.pid)
+    assert [frame.text for frame in port.wire.frames(7)] == [b"OK", *REPLIES]
+    cluster.wait_for_replica(replica)
