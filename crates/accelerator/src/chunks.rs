@@ -13,9 +13,14 @@ use crate::{Object, Stop};
 /// Above this number of commands, the fixed cost of a `FanOut` is negligible.
 const COMMANDS_MAX: usize = 1_000;
 
+pub(crate) enum Args<'py> {
+    Tuple(Bound<'py, PyTuple>),
+    /// The name of a command whose only argument is the key.
+    Name(&'static [u8]),
+}
+
 pub(crate) struct Command<'py> {
-    /// `None` stands for a GET of the key.
-    pub(crate) args: Option<Bound<'py, PyTuple>>,
+    pub(crate) args: Args<'py>,
     pub(crate) key: Object<'py>,
     pub(crate) binary: bool,
     pub(crate) needs_token: bool,
@@ -26,21 +31,31 @@ pub(crate) struct Command<'py> {
 /// A session's ID and the sequence number of the first command.
 pub(crate) type Tokens<'py> = (Object<'py>, usize);
 
-/// Returns the commands of a list of requests, or of `KeyReads`.
+/// Returns the commands of a list of requests, of `KeyReads` or of `KeyUnlinks`.
 pub(crate) fn commands_of<'py>(
     requests: &Object<'py>,
     covers_overwrites: bool,
 ) -> Result<Vec<Command<'py>>, Stop> {
     static KEY_READS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    static KEY_UNLINKS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = requests.py();
     let items_of = |list: &Object<'py>| {
         let list = list.cast_exact::<PyList>()?;
         if list.len() <= COMMANDS_MAX { Ok(list.iter()) } else { Err(Stop::Unsupported) }
     };
-    if requests.get_type().is(KEY_READS.import(py, "pycluster.client.protocol.request", "KeyReads")?) {
-        let read =
-            |key| Command { args: None, key, binary: true, needs_token: false, is_token_eligible: false };
-        return Ok(items_of(&requests.getattr(intern!(py, "keys"))?)?.map(read).collect());
+    for (class, class_name, name, is_write) in
+        [(&KEY_READS, "KeyReads", "GET", false), (&KEY_UNLINKS, "KeyUnlinks", "UNLINK", true)]
+    {
+        if requests.get_type().is(class.import(py, "pycluster.client.protocol.request", class_name)?) {
+            let command = |key| Command {
+                args: Args::Name(name.as_bytes()),
+                key,
+                binary: true,
+                needs_token: is_write,
+                is_token_eligible: is_write,
+            };
+            return Ok(items_of(&requests.getattr(intern!(py, "keys"))?)?.map(command).collect());
+        }
     }
     items_of(requests)?
         .map(|request| request.cast::<RequestFields>()?.borrow().to_command(py, covers_overwrites))
@@ -55,21 +70,28 @@ impl Command<'_> {
         position: usize,
         tokens: Option<&Tokens<'_>>,
     ) -> Result<(), Stop> {
-        let Some(args) = &self.args else {
-            push_header(buffer, b'*', 2)?;
-            push_bulk(buffer, b"GET")?;
-            return push_argument(buffer, &self.key);
+        let len = match &self.args {
+            Args::Tuple(args) => args.len(),
+            Args::Name(_) => 2,
         };
         if let Some((id, first)) = tokens.filter(|_| self.is_token_eligible) {
-            push_header(buffer, b'*', args.len() + TOKEN_ARGS)?;
+            push_header(buffer, b'*', len + TOKEN_ARGS)?;
             push_bulk(buffer, b"ONCE")?;
             push_argument(buffer, id)?;
             for sequence in [first + position, *first] {
                 push_bulk(buffer, itoa::Buffer::new().format(sequence).as_bytes())?;
             }
         } else {
-            push_header(buffer, b'*', args.len())?;
+            push_header(buffer, b'*', len)?;
         }
-        args.iter_borrowed().try_for_each(|argument| push_argument(buffer, &argument))
+        match &self.args {
+            Args::Tuple(args) => {
+                args.iter_borrowed().try_for_each(|argument| push_argument(buffer, &argument))
+            }
+            Args::Name(name) => {
+                push_bulk(buffer, name)?;
+                push_argument(buffer, &self.key)
+            }
+        }
     }
 }

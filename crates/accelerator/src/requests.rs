@@ -6,7 +6,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyDict, PyInt, PyString, PyTuple};
 use pyo3::{PyTraverseError, PyVisit};
 
-use crate::chunks::Command;
+use crate::chunks::{Args, Command};
 use crate::commands::PackedCommands;
 use crate::encoding::push_argument;
 use crate::slots::key_slot;
@@ -201,7 +201,7 @@ impl RequestFields {
         }
         let (args, key, binary) = self.wire_fields(py)?;
         Ok(Command {
-            args: Some(args.cast_exact::<PyTuple>()?.clone()),
+            args: Args::Tuple(args.cast_exact::<PyTuple>()?.clone()),
             key: key.ok_or(Stop::Unsupported)?,
             binary,
             needs_token: self.needs_token(py, covers_overwrites)?,

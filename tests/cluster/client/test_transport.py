@@ -22,7 +22,7 @@ from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import read_request, write_request
 from pycluster.client.protocol.fan_out import CHUNK_BYTES_MAX, FanOut
-from pycluster.client.protocol.request import KeyReads
+from pycluster.client.protocol.request import KeyReads, KeyUnlinks
 from pycluster.client.protocol.resp import ReplyParser
 from pycluster.client.routing.circuit_breaker import RetryBudget
 
@@ -202,6 +202,17 @@ def test_retried_writes_keep_their_tokens_and_order(servers, client):
     assert [command[0] for command in two.received[-2:]] == [b"ONCE", b"ONCE"]
     (session,) = client._executor.options.tokens._idle
     assert session.next_sequence > int(two.received[-1][2])
+
+
+def test_retried_unlinks_keep_their_tokens(servers, client):
+    one, two = servers
+    enable_tokens(servers, client)
+    one.script = lambda _: b"-MOVED 5061 %b\r\n" % str(two.address).encode()
+    two.script = reply_sequence(b":1\r\n", b":0\r\n")
+    assert client.run_each(KeyUnlinks(["bar", "{bar}2"])) == [1, 0]
+    assert one.received[-2:] == two.received[-2:]
+    sent = [(command[0], *command[-2:]) for command in two.received[-2:]]
+    assert sent == [(b"ONCE", b"UNLINK", b"bar"), (b"ONCE", b"UNLINK", b"{bar}2")]
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl to create a certificate")
