@@ -236,6 +236,9 @@ def _stop_orphans(
     directory: ClusterDirectory, config: ClusterConfig, progress: ShutdownProgress
 ) -> list[str] | None:
     """Stop processes that have no supervisor. The bus stops first, so that it does not detect failures."""
+    if adoption.running_nodes(directory, config):
+        # Taking the lock writes to the disk, and nothing can be reported while that blocks.
+        progress.report(f"the supervisor has exited; writing to {directory.path} to stop its nodes")
     lock = FileLock(directory.supervisor_lock_path)
     if not lock.acquire():
         _wait_for_lock_owner(directory)
