@@ -12,6 +12,7 @@ from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, join_args, unquote_name
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.local_users import registered_users
 from pycluster.supervisor.configuration.user_rules import merged_rules, split_user_args
 from pycluster.supervisor.configuration.users import check_no_acl_file, lines_by_name
 from pycluster.supervisor.confirmation import print_notes
@@ -84,13 +85,14 @@ def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str
 def _deletions(path: Path, config: ClusterConfig, names: Sequence[str]) -> dict[str, str]:
     from pycluster.supervisor.diagnostics.cluster_settings import query_users
 
-    known = set(lines_by_name(config.settings))
+    known, unreachable = {*lines_by_name(config.settings), *registered_users(config.common)}, []
     if not known.issuperset(names):
         # The users may have been created on individual nodes with ACL SETUSER.
-        found, _unreachable = query_users(config, load_cluster_map(ClusterDirectory(path)))
+        found, unreachable = query_users(config, load_cluster_map(ClusterDirectory(path)))
         known |= {unquote_name(each.name) for each in found}
     if missing := [name for name in names if name not in known]:
-        raise InputError(f"unknown user {join_truncated(missing)}")
+        doubt = f"; no response from {join_truncated(unreachable)}" if unreachable else ""
+        raise InputError(f"unknown user {join_truncated(missing)}{doubt}")
     # An empty rule list deletes the user, even on a host where `up` defined it.
     return dict.fromkeys(names, "")
 

@@ -32,6 +32,11 @@ def is_listed(entries: Entries, user: str) -> bool:
     )
 
 
+def registered_users(entries: Entries) -> set[str]:
+    """Return the users that only the options of individual hosts define, including unreachable hosts."""
+    return {name.removeprefix(LOCAL_USER_PREFIX) for name in entries if name.startswith(LOCAL_USER_PREFIX)}
+
+
 def without_deleted_users(given: dict[str, str], before: Entries, after: Entries) -> dict[str, str]:
     """Return a host's `given` settings without the users whose tombstones are, or may be, dropped."""
     if not (given.get(USERS) and (dropped_version := horizon(after))):
@@ -70,6 +75,5 @@ def registrations(
     if not horizon(entries) and REGISTERED_HOST_PREFIX + host_id not in entries:
         names.append(REGISTERED_HOST_PREFIX + host_id)
     # On several hosts, another host may define a user that this host does not.
-    registered = () if has_hosts else (name for name in entries if name.startswith(LOCAL_USER_PREFIX))
-    obsolete = (name for name in registered if name.removeprefix(LOCAL_USER_PREFIX) not in own)
-    return dict.fromkeys(names, ""), tuple(obsolete)
+    obsolete = () if has_hosts else sorted(registered_users(entries) - own.keys())
+    return dict.fromkeys(names, ""), tuple(LOCAL_USER_PREFIX + user for user in obsolete)

@@ -18,11 +18,7 @@ from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USER_SETTING_PREFIX,
-    USERS,
-    each_line,
-    join_args,
     user_line,
-    user_name,
 )
 from pycluster.supervisor.changes.cluster_wide_change import (
     PartiallyAppliedError,
@@ -30,10 +26,11 @@ from pycluster.supervisor.changes.cluster_wide_change import (
     unapplied_problems,
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.local_users import registered_users
 from pycluster.supervisor.configuration.port_entries import PortEntry
 from pycluster.supervisor.configuration.settings import hash_password_rule, setting_default
 from pycluster.supervisor.configuration.user_rules import merged_rules
-from pycluster.supervisor.configuration.users import login_rule
+from pycluster.supervisor.configuration.users import lines_by_name, login_rule
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -164,12 +161,9 @@ def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
 
 
 def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
-    configured = {user_name(line) for line in each_line(config.settings.get(USERS, ""))}
-    names = (
-        _decode(name)
-        for name in request["names"]
-        if name in request["existing"] or join_args([_decode(name)]) in configured
-    )
+    known = {*lines_by_name(config.settings), *registered_users(config.common)}
+    known.update(map(_decode, request["existing"]))
+    names = (name for name in map(_decode, request["names"]) if name in known)
     return _Wanted({USER_SETTING_PREFIX + name: "" for name in names}, ())
 
 

@@ -12,7 +12,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.cluster.map.deleted_users import TOMBSTONES_MAX
-from pycluster.cluster.map.fact_names import HORIZON_ENTRY, REGISTERED_HOST_PREFIX
+from pycluster.cluster.map.fact_names import HORIZON_ENTRY, LOCAL_USER_PREFIX, REGISTERED_HOST_PREFIX
 
 USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
 
@@ -20,8 +20,8 @@ USERS = ("--user", "bob on >b ~* +@all", "--user", "cy on >c ~* +@all")
 class Session:
     """A single connection to a host's node that never reconnects. It is local, to reach an isolated host."""
 
-    def __init__(self, host: Host, login: str) -> None:
-        address = (host.machine.address, PORT)
+    def __init__(self, host: Host, login: str, port: int = PORT) -> None:
+        address = (host.machine.address, port)
         self._socket = host.machine.run(lambda: socket.create_connection(address, WAIT_TIMEOUT_S))
         self.is_authenticated = self.execute(f"AUTH {login}") == "+OK"
 
@@ -145,6 +145,23 @@ def test_busy_node_deletes_its_own_user_after_missing_dropped_tombstones(
     assert admin.execute("SCRIPT KILL") == "+OK"
     wait_until(lambda: not Session(second, "eve e").is_authenticated, "the user to be deleted")
     assert revoked.execute("PING") == ""
+
+
+@pytest.mark.extended("needs two hosts")
+@pytest.mark.without("tls", "user", reason="the test uses raw sockets and its own users")
+def test_users_of_an_absent_hosts_options_can_be_deleted(hosts: tuple[Host, ...]) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--requirepass", "one", "--proxy-port", "6380")
+    second.join(first, "--user", "eve on >e", "--user", "fay on >f", "--user", "gus on >g")
+    marker = LOCAL_USER_PREFIX + "fay"
+    wait_until(lambda: marker in first.directory.config_file.read_text(), "the host to register its users")
+    second.cli.succeed("down")
+    wait_until(lambda: first.cli.run("acl", "delete", "eve").returncode == 0, "the host to be fenced")
+    assert "unknown user hal; no response from" in first.cli.run("acl", "delete", "hal").stderr
+    assert Session(first, "one", 6380).execute("ACL DELUSER fay").startswith(":")
+    second.cli.run("up", "--detach")
+    wait_until(lambda: not Session(second, "fay f").is_authenticated, "the host to catch up")
+    assert [Session(second, login).is_authenticated for login in ("eve e", "gus g")] == [False, True]
 
 
 def _has_caught_up(unchanged: Session, revoked: list[Session]) -> bool:

@@ -9,6 +9,7 @@ from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
 from pycluster.cluster.view import NodeId, NodeRecord, OpenSlot, Role
+from pycluster.supervisor.configuration.local_users import registered_users
 from pycluster.supervisor.diagnostics.checks.context import ISOLATION, CheckContext, Users, address_of
 from pycluster.supervisor.diagnostics.checks.remedies import remote_host_remedy
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
@@ -94,7 +95,12 @@ def check_users(cluster: CheckContext, configured_users: Callable[[str], Users])
         if (users := users_by_node.get(node.node_id, expected)) != expected:
             names = sorted(_user_names(users ^ expected))
             name = cluster.node_name(node)
-            if node.node_id not in cluster.names or configured_users(name) == expected:
+            problem = f"the password or rules of {join_truncated(names)} differ from those on most nodes"
+            if registered_users(cluster.config.common).issuperset(names):
+                # A restart would not help, because each host's nodes start with that host's options.
+                problem = f"not all nodes have the same host-local users: {join_truncated(names)}"
+                remedy = _set_user_remedy(cluster, names[0])
+            elif node.node_id not in cluster.names or configured_users(name) == expected:
                 remedy = cluster.restart_remedy(node)
             elif cluster.config.settings.get("aclfile"):
                 remedy = Remedy(
@@ -102,7 +108,6 @@ def check_users(cluster: CheckContext, configured_users: Callable[[str], Users])
                 )
             else:
                 remedy = _align_users_remedy(cluster, users, expected)
-            problem = f"the password or rules of {join_truncated(names)} differ from those on most nodes"
             yield Finding("users", name, problem, remedy)
 
 
@@ -131,11 +136,12 @@ def _align_users_remedy(cluster: CheckContext, users: Users, expected: Users) ->
     if extra_users := sorted(_user_names(users) - _user_names(expected)):
         command = cluster.format_cmd(f"acl delete {shlex.join(extra_users)}")
         return Remedy(f"delete {join_truncated(extra_users)} on all nodes", command, needs_supervisor=True)
-    differing = min(_user_names(users ^ expected))
-    action = f"set {differing} on all nodes, with the intended rules in place of RULE..."
-    return Remedy(
-        action, cluster.format_cmd(f"acl set {shlex.quote(differing)} RULE..."), needs_supervisor=True
-    )
+    return _set_user_remedy(cluster, min(_user_names(users ^ expected)))
+
+
+def _set_user_remedy(cluster: CheckContext, user: str) -> Remedy:
+    action = f"set {user} on all nodes, with the intended rules in place of RULE..."
+    return Remedy(action, cluster.format_cmd(f"acl set {shlex.quote(user)} RULE..."), needs_supervisor=True)
 
 
 def check_open_slots(cluster: CheckContext) -> Iterator[Finding]:

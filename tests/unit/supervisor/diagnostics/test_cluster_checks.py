@@ -7,6 +7,7 @@ import pytest
 
 from pycluster.cluster.consensus.persistent_state import initial_cluster_map
 from pycluster.cluster.controller.view_builder import build_view
+from pycluster.cluster.map.fact_names import LOCAL_USER_PREFIX
 from pycluster.cluster.messages.findings import Finding
 from pycluster.cluster.messages.local import BusStatus, ReplicationStall, ShardWait
 from pycluster.cluster.slots import SlotRange
@@ -213,6 +214,15 @@ def test_restart_is_not_suggested_if_it_would_restore_outdated_users(line: str, 
     cluster = cluster_with_users(majority, stored)
     [finding] = check_users(cluster, lambda _name: stored)
     assert finding.command == f"pycluster {command}"
+
+
+def test_restart_is_not_suggested_for_a_user_of_another_hosts_options() -> None:
+    majority = frozenset({"user default on #a ~* +@all"})
+    config = CONFIG.with_cluster_wide_change({LOCAL_USER_PREFIX + "ada": ""})
+    cluster = attrs.evolve(cluster_with_users(majority, majority | {"user ada on #b"}), config=config)
+    [finding] = check_users(cluster, lambda _name: majority)
+    assert finding.problem == "not all nodes have the same host-local users: ada"
+    assert finding.command == "pycluster acl set ada RULE..."
 
 
 def test_configured_user_missing_from_all_nodes_is_reported() -> None:
