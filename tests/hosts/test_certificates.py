@@ -104,6 +104,8 @@ def test_running_cluster_enables_tls_one_host_at_a_time(
     first.up("--nodes", "2", "--replicas", "0")
     second.join(first)
     wait_for_replicas(first, 1)
+    # An in-sync replica cannot be promoted until it has applied the cluster-wide settings.
+    second.cli.wait_until_healthy()
     second.node().execute_command("CLUSTER FAILOVER")
     wait_until(lambda: len(primary_host_ids(first.cluster_map)) == 2, "a primary on each host")
     client = lan.machines[-1]
