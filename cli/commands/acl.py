@@ -85,7 +85,8 @@ def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str
 def _deletions(path: Path, config: ClusterConfig, names: Sequence[str]) -> dict[str, str]:
     from pycluster.supervisor.diagnostics.cluster_settings import query_users
 
-    known, unreachable = {*lines_by_name(config.settings), *registered_users(config.common)}, []
+    known = {*lines_by_name(config.settings), *registered_users(config.common)}
+    unreachable: Sequence[str] = ()
     if not known.issuperset(names):
         # The users may have been created on individual nodes with ACL SETUSER.
         found, unreachable = query_users(config, load_cluster_map(ClusterDirectory(path)))
