@@ -11,7 +11,7 @@ use pycluster_resp::frames::{error_text, is_null};
 use pycluster_resp::{Reply, parse_i64};
 
 use super::Client;
-use super::operation::{Blocking, Encoding, Kind, Role, State, StoredReply};
+use super::operation::{Blocking, Encoding, Kind, Role, Scope, State, StoredReply};
 use crate::backend::{Backend, Lane};
 
 /// How long a client uses private links after a large reply, or after a write has waited for its key.
@@ -160,6 +160,8 @@ impl Client {
     pub(super) fn complete_with_error(&mut self, index: usize, text: &[u8]) {
         let mut reply = Reply::default();
         reply.error_bytes(text);
+        // The retry of an earlier read must not repeat this one, which loses its token and could see a later write.
+        self.batch.operations[index].scope = Scope::None;
         self.batch.complete(index, &reply.take_all());
     }
 

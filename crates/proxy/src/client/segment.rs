@@ -130,3 +130,34 @@ fn mark_reads(operations: &mut [Operation]) -> usize {
     }
     count
 }
+
+#[cfg(test)]
+mod tests {
+    use pycluster_resp::slot::SlotIndex;
+
+    use super::*;
+    use crate::routes::Route;
+
+    /// Returns the indexes of the marked reads. A slot of `None` stands for all slots.
+    fn marked(pipeline: &[(Kind, Option<u16>)]) -> Vec<usize> {
+        let create = |&(kind, slot): &(Kind, Option<u16>)| Operation {
+            scope: slot.and_then(SlotIndex::new).map_or(Scope::All, Scope::Slot),
+            ..Operation::new(Route::Home, kind)
+        };
+        let mut operations: Vec<_> = pipeline.iter().map(create).collect();
+        mark_reads(&mut operations);
+        (0..operations.len()).filter(|index| operations[*index].needs_record).collect()
+    }
+
+    #[test]
+    fn only_the_reads_before_a_write_of_their_slot_are_marked() {
+        let (read, other, write) = ((Kind::Read, Some(1)), (Kind::Read, Some(2)), (Kind::Write, Some(1)));
+        assert_eq!(marked(&[read, other, read, write, read]), [0, 2]);
+        assert_eq!(marked(&[read, other, (Kind::Write, None)]), [0, 1]);
+    }
+
+    #[test]
+    fn read_that_overlaps_a_later_marked_read_is_marked() {
+        assert_eq!(marked(&[(Kind::Read, Some(1)), (Kind::Read, None), (Kind::Write, Some(2))]), [0, 1]);
+    }
+}

@@ -135,6 +135,7 @@ impl Cluster {
                 dice,
                 fault: (now_us < node.faulty_until_us).then_some(node.fault),
                 now_us,
+                run_id: node.run_id,
                 is_sharded: self.is_sharded,
                 has_segments: !self.has_mixed_releases || node.run_id % 2 == 1,
                 slots: slots_of(&self.owners, node),
@@ -170,6 +171,7 @@ impl Cluster {
                 self.slots_version += 1;
             }
             _ => {
+                self.data.lose_latest_read_records(node.run_id);
                 (node.is_alive, node.listener, node.links, node.recovery_us) =
                     (false, None, Vec::new(), until_us)
             }
@@ -178,7 +180,6 @@ impl Cluster {
     }
 
     fn start_primary(&mut self, shard: usize) {
-        self.data.lose_latest_read_records();
         self.incarnations_count += 1;
         let run_id = self.incarnations_count;
         let path = self.directory.path().join(run_id.to_string());

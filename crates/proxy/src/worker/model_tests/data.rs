@@ -50,8 +50,8 @@ pub(super) struct Data {
     /// The highest tag that has been written to each register.
     latest: HashMap<(usize, usize), usize>,
     pub sessions: HashMap<Vec<u8>, Session>,
-    /// The sessions and sequence numbers of the reads that were recorded after the latest write.
-    pub latest_read_records: Vec<(Vec<u8>, usize)>,
+    /// The reads that were recorded after the latest write, each with its node's run ID.
+    pub latest_read_records: Vec<(usize, Token)>,
     /// The number of retried reads that have got their recorded reply.
     pub replayed_reads_count: usize,
     pub messages_count: usize,
@@ -82,10 +82,10 @@ impl Data {
         self.latest_read_records.clear();
     }
 
-    /// Loses the end of the replication stream, as far as it holds no write.
-    pub(super) fn lose_latest_read_records(&mut self) {
-        for (session, sequence) in self.latest_read_records.drain(..) {
-            self.sessions.entry(session).or_default().replies.remove(&sequence);
+    /// Loses the end of a crashed node's replication stream, as far as it holds no write.
+    pub(super) fn lose_latest_read_records(&mut self, run_id: usize) {
+        for (_, token) in self.latest_read_records.extract_if(.., |(node, _)| *node == run_id) {
+            self.sessions.entry(token.session).or_default().replies.remove(&token.sequence);
         }
     }
 }

@@ -40,6 +40,7 @@ pub(super) struct Context<'a> {
     pub dice: &'a mut Dice,
     pub fault: Option<Fault>,
     pub now_us: u64,
+    pub run_id: usize,
     pub is_sharded: bool,
     pub has_segments: bool,
     /// Empty for a replica.
@@ -51,9 +52,15 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     /// Returns whether a command has a token although the node treats it as a read.
     fn is_read_with_token(&self, command: &Command) -> bool {
-        self.has_segments
-            && command[0] == b"ONCE"
-            && command.get(4).is_some_and(|name| name == b"GET" || name == b"MGET")
+        self.has_segments && is_token_on_read(command)
+    }
+
+    /// Returns whether a command is a read whose record exists or has expired. A node does not answer that with ASK.
+    fn may_have_read_record(&self, command: &Command) -> bool {
+        is_token_on_read(command)
+            && self.data.sessions.get(&command[1]).is_some_and(|session| {
+                session.is_expired || session.replies.contains_key(&numbers::<1>(&command[2])[0])
+            })
     }
 
     fn owns(&self, slot: SlotIndex) -> bool {
@@ -193,6 +200,7 @@ impl NodeLink {
         }
         if let Some(Fault::Asks(address)) = node.fault
             && !keys_of(command).is_empty()
+            && !node.may_have_read_record(command)
         {
             let reply = self.halt(&format!("ASK 0 {address}"));
             return self.peer.output.extend(reply);
@@ -252,7 +260,11 @@ impl NodeLink {
                 .into(),
             1 if command[0] == CLIENT_COMMAND => DISCONNECTED_REPLY.to_vec(),
             // The key is migrating to this node's own shard, which keeps the order of the retries defined.
-            1 | 2 if node.is_sharded && keys_of(command).iter().any(|key| node.owns(key_slot(key))) => {
+            1 | 2
+                if node.is_sharded
+                    && !node.may_have_read_record(command)
+                    && keys_of(command).iter().any(|key| node.owns(key_slot(key))) =>
+            {
                 let address = SocketAddr::try_from(rustix::net::getsockname(node.tcp_socket).unwrap());
                 format!("?ASK 0 {}\r\n", address.unwrap()).into_bytes()
             }
@@ -290,9 +302,13 @@ impl NodeLink {
     fn run_read(&mut self, node: &mut Context<'_>, token: &Token, command: &[Vec<u8>]) -> Vec<u8> {
         let session = node.data.sessions.entry(token.session.clone()).or_default();
         session.acknowledged = session.acknowledged.max(token.acknowledged);
+        session.is_expired |= !self.is_in_segment && node.dice.injects_fault(2);
         let is_expired = session.is_expired || token.sequence < session.acknowledged;
         let recorded = session.replies.get(&token.sequence).cloned();
         let is_new = !is_expired && recorded.is_none();
+        if !self.is_in_segment && node.dice.injects_fault(4) {
+            return b"-NOACK the reply was not confirmed\r\n".to_vec();
+        }
         if !self.is_in_segment && !is_new {
             node.data.replayed_reads_count += usize::from(!is_expired);
             return recorded.filter(|_| !is_expired).unwrap_or_else(|| self.halt("TOKENEXPIRED session"));
@@ -306,7 +322,7 @@ impl NodeLink {
         if !self.skips_segment {
             let session = node.data.sessions.entry(token.session.clone()).or_default();
             session.replies.insert(token.sequence, reply.clone());
-            node.data.latest_read_records.push((token.session.clone(), token.sequence));
+            node.data.latest_read_records.push((node.run_id, token.clone()));
         }
         if node.dice.injects_fault(2) { b"-NOACK the reply was not confirmed\r\n".to_vec() } else { reply }
     }
@@ -456,6 +472,10 @@ impl NodeLink {
         out.bulk(format!("{}{padding}", node.data.messages_count).as_bytes());
         self.peer.output.extend(out.take_all());
     }
+}
+
+fn is_token_on_read(command: &Command) -> bool {
+    command[0] == b"ONCE" && command.get(4).is_some_and(|name| name == b"GET" || name == b"MGET")
 }
 
 fn keys_of(command: &[Vec<u8>]) -> Vec<&[u8]> {
