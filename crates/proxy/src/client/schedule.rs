@@ -130,28 +130,32 @@ impl Client {
             schedule.paused_until_us = backend.now_us() + delay_us;
         }
         schedule.retries += 1;
-        // A later read must not return an older value than a repeated one, so it is repeated too.
+        // A later read must not return an older value than a repeated one, so it is repeated too. The rule is transitive,
+        // so the reads that stay answered are not repeated by a later retry either.
         let mut repeated = SlotSet::default();
         let (mut repeats_any, mut repeats_all) = (false, false);
         for operation in self.batch.operations[self.batch.head..]
             .iter_mut()
             .filter(|operation| operation.kind == Kind::Read)
         {
+            let overlaps = match operation.scope {
+                Scope::None => false,
+                Scope::Slot(slot) => repeats_all || repeated.contains(slot),
+                Scope::All => repeats_any,
+            };
+            if overlaps && operation.state == State::Done {
+                operation.state = State::Waiting;
+                if operation.token.is_some() {
+                    operation.may_have_run = true;
+                    operation.details_mut();
+                }
+            }
             match (operation.state, operation.scope) {
-                (_, Scope::None) => {}
                 (State::Waiting, Scope::Slot(slot)) => {
                     repeated.insert(slot);
                     repeats_any = true;
                 }
                 (State::Waiting, Scope::All) => (repeats_any, repeats_all) = (true, true),
-                (_, Scope::Slot(slot)) if !repeats_all && !repeated.contains(slot) => {}
-                _ if repeats_any => {
-                    operation.state = State::Waiting;
-                    if operation.token.is_some() {
-                        operation.may_have_run = true;
-                        operation.details_mut();
-                    }
-                }
                 _ => {}
             }
             // Only the retry of a read that may have been recorded needs its token.
