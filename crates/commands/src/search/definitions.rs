@@ -40,7 +40,7 @@ fn list(call: &mut Call<'_>) -> CommandResult {
     })
 }
 
-/// FT._CATALOG [EXTENDED]. Release 0.6.0 sends the option, which has no effect.
+/// FT._CATALOG [EXTENDED]. The option has no effect.
 fn catalog(call: &mut Call<'_>) -> CommandResult {
     call.reply.bulk(&call.keys.keyspace.search.catalog().encode());
     Ok(())

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use pycluster_resp::Reply;
 use pycluster_system::tcp_liveness::configure_link;
 use rustix::io::Errno;
-use rustix::net::sockopt;
 
 use super::{Backend, LINK_TOKEN_BIT, Link, Pending, Pool, SharedLink};
 use crate::connection::Connection;
@@ -54,10 +53,7 @@ impl Backend {
             leading_replies,
         });
         let pending = pending.collect();
-        // Release 0.7.0 set a short user timeout. The call fails only on a Unix socket.
-        if sockopt::set_tcp_user_timeout(&connection.socket, 0).is_ok() {
-            configure_link(&connection.socket);
-        }
+        configure_link(&connection.socket);
         let mut output = Reply::default();
         output.raw(&record.output);
         let key = self.links.insert(|key| {

@@ -14,7 +14,7 @@ use super::streaming::StreamedArray;
 use crate::backend::Backend;
 use crate::{memcached, redis};
 
-/// What to do with the replies of a group of operations.
+/// The handler for the replies of a group of operations.
 pub(crate) enum Completion {
     /// The reply shows whether the client must log in.
     AccessProbe,

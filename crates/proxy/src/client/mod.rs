@@ -67,7 +67,7 @@ pub(crate) enum Access {
     Denied,
 }
 
-/// What a protocol's front end has done with a request.
+/// The outcome of passing a request to a protocol's front end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Handled {
     Consumed,

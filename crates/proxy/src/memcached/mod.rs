@@ -28,7 +28,7 @@ const KEYS_MAX: usize = 200_000;
 const LOGIN_BYTES_MAX: usize = 1 << 10;
 const END: &[u8] = b"END\r\n";
 
-/// What to do with the replies to a request.
+/// The handler for the replies to a request.
 pub(crate) enum Completion {
     /// Each reply holds the value of one key, if it exists.
     Values,

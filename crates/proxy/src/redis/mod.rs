@@ -36,7 +36,7 @@ use pycluster_system::sockets::MAX_CLIENTS_ERROR;
 use super::backend::Backend;
 use super::client::{self, Client, Handled};
 
-/// What to do with the replies to a request.
+/// The handler for the replies to a request.
 pub(crate) enum Completion {
     Merge(Merge),
     /// Clear the script cache if all nodes have flushed theirs.

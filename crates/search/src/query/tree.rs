@@ -73,7 +73,7 @@ pub(super) struct NumberRange {
     pub max: Bound<f64>,
 }
 
-/// What KNN and `VECTOR_RANGE` have in common.
+/// The arguments that KNN and `VECTOR_RANGE` share.
 pub(super) struct VectorClause {
     pub field: u16,
     pub vector: Vector,

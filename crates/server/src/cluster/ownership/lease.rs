@@ -25,7 +25,7 @@ struct LeasePage {
     until_ms: AtomicU64,
     /// Selects the entry of `texts` that is completely written.
     text_index: AtomicU64,
-    /// How long after the expiry requests wait for a renewal. Release 0.7.0 leaves it 0.
+    /// How long after the expiry requests wait for a renewal.
     wait_ms: AtomicU64,
     /// Includes the bus's statistics.
     _unread: [AtomicU8; ERROR_TEXT_BYTES - 24],

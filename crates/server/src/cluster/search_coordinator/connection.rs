@@ -32,7 +32,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// What a new connection needs in order to authenticate.
+/// The secrets with which a new connection authenticates.
 #[derive(Default)]
 pub struct Credentials {
     /// The cluster secret, and during a rotation the previous secret on a second line.

@@ -18,7 +18,7 @@ use super::connection::{Credentials, encode_command};
 use super::shards::{Failure, Shards};
 use super::{JobResult, OVERLOADED_ERROR};
 
-/// The key of FT._SHARDCHANGE, which is in slot 0. Release 0.6.0 refuses some changes under any other key.
+/// The key of FT._SHARDCHANGE, which is in slot 0.
 const CHANGE_KEY: &[u8] = b"{3560}upgraded";
 
 /// A client's command, with everything that a background thread needs to run it.
