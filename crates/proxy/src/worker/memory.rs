@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use pycluster_memory::trim_heap;
 use pycluster_system::spare_memory::CLOSABLE_BUFFER_BYTES_MIN;
 
 use super::Worker;
@@ -28,10 +29,15 @@ impl Worker {
 
     /// Closes the clients that the ledger has selected.
     pub(super) fn close_evicted_clients(&mut self) {
-        for (key, reason) in ledger::evictions(&self.backend.shared, self.index) {
+        let evictions = ledger::evictions(&self.backend.shared, self.index);
+        for &(key, reason) in &evictions {
             self.backend.shared.evicted_clients.fetch_add(1, Ordering::Relaxed);
             self.clients.get_mut(key).into_iter().for_each(|client| client.abort(reason));
             self.remove_client(key);
+        }
+        // Each worker has its own malloc arena, so the other workers cannot reuse the freed buffers.
+        if !evictions.is_empty() {
+            trim_heap();
         }
     }
 
