@@ -267,7 +267,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         if not (self._ignore_exceptions and client.breaker.is_open):
             with self._suppress_outages():
                 client._ensure_loaded()
-                if not self.run(self._clear_by_script(deletion, client)):
+                for _ in deletion.passes(client):
+                    if self.run(self._clear_by_script(deletion, client)):
+                        continue
                     for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
                         if deletion.add(key_text(key)):
                             self.run(deletion.delete_batch())
@@ -286,7 +288,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         if not (self._ignore_exceptions and client.breaker.is_open):
             with self._suppress_outages():
                 await client._ensure_loaded()
-                if not await driver.run(self._clear_by_script(deletion, client)):
+                for _ in deletion.passes(client):
+                    if await driver.run(self._clear_by_script(deletion, client)):
+                        continue
                     async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
                         if deletion.add(key_text(key)):
                             await driver.run(deletion.delete_batch())

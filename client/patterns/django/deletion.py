@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from pycluster.client.commands.scan import ScanCursor
@@ -18,7 +18,7 @@ from pycluster.client.patterns.django.plain_values import (
 )
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
-from pycluster.client.patterns.steps.outages import OutagePolicy, is_available
+from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
@@ -27,6 +27,8 @@ from pycluster.runtime import clock
 
 DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
+PASSES_MAX: Final = 3
+"""Bounds the scans of a deletion during a rolling restart, whose switchovers lose nothing."""
 MIGRATION_WAIT_MS: Final = 30_000
 """How long a batch waits for a key-by-key migration that separates a key from its lock marker."""
 _MIGRATION_POLL_MS: Final = 100
@@ -67,6 +69,14 @@ class KeyDeletion:
         self._unmatched: list[str] = []
         self._ambiguous: str | None = None
         self._deleted = 0
+
+    def passes(self, client: AnyCluster) -> Iterator[None]:
+        """Yield before each scan. A failover repeats it, as the new primary may lack recent deletions."""
+        for _ in range(PASSES_MAX):
+            primaries = {*client.primaries}
+            yield
+            if primaries.issubset(client.primaries):
+                return
 
     def add(self, key: str) -> bool:
         """Add a result of the scan, and return whether a batch is full."""

@@ -189,8 +189,14 @@ def crash(cluster: LocalCluster, client: Cluster[bytes]) -> None:
     cluster.kill(shards(client)[0].port)
 
 
+def crash_and_lose_deletions(cluster: LocalCluster, client: Cluster[bytes]) -> None:
+    """Give the new primary the keys that it would still have if its replication had lagged."""
+    crash(cluster, client)
+    site(cluster.url, timeout_s=60).set_many({f"k{n}": "text" for n in range(200)})
+
+
 @pytest.mark.extended
-@pytest.mark.parametrize("event", [migrate, start_key_by_key_migration, crash])
+@pytest.mark.parametrize("event", [migrate, start_key_by_key_migration, crash, crash_and_lose_deletions])
 def test_clear_is_complete_after_an_event_between_two_pages(event, clear, monkeypatch):
     def send_all(requests):
         # The second page of the slot has a cursor that is valid only in the first page's process.
