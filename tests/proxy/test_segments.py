@@ -81,6 +81,19 @@ def test_reply_that_is_too_large_to_record_is_answered_in_order(port: Port, size
     assert replies == [b"x" * size, b"%d" % (size + 1), *REPLIES, b"x" * size + b"y", b"1"]
 
 
+def test_client_whose_writes_have_large_replies_sends_no_segments(port: Port) -> None:
+    def is_read_recorded() -> bool:
+        before = port.node.info("replication")["master_repl_offset"]
+        assert port.run("GET page", "EXPIRE page 999") == [page, b"1"]
+        return bool(port.node.info("replication")["master_repl_offset"] - before > len(page))
+
+    page = b"x" * 3_000
+    port.wire.call(b"SET", b"page", page)
+    assert is_read_recorded()
+    assert port.run("GETEX page EX 999") == [page]
+    assert not is_read_recorded()
+
+
 @pytest.mark.parametrize(
     ("name", "value", "code"), [("min-replicas-to-write", "5", b"NOREPLICAS"), ("maxmemory", "1", b"OOM")]
 )

@@ -12,6 +12,7 @@ use pycluster_resp::{Reply, parse_i64};
 
 use super::Client;
 use super::operation::{Blocking, Encoding, Kind, Role, Scope, State, StoredReply};
+use super::segment::WRITE_REPLY_BYTES_MAX;
 use crate::backend::{Backend, Lane};
 
 /// How long a client uses private links after a large reply, or after a write has waited for its key.
@@ -32,6 +33,9 @@ impl Client {
             return;
         }
         self.record_reply_size(reply.len());
+        if reply.len() > WRITE_REPLY_BYTES_MAX && self.batch.operations[index].kind == Kind::Write {
+            self.receive_large_write_reply(backend);
+        }
         if self.must_drop_reply(index, reply.len()) {
             self.batch.operations[index].state = State::Waiting;
             self.schedule.has_failures = true;

@@ -16,6 +16,10 @@ use crate::table::Key;
 
 /// How long a client sends no segment after a node has interrupted one.
 const BACKOFF_US: u64 = 100_000;
+/// A write with a larger reply keeps its client from sending segments for [`LARGE_REPLY_BACKOFF_US`]. After a failover,
+/// the records of many such writes in flight would exceed the node's limit, and their retries would fail.
+pub(super) const WRITE_REPLY_BYTES_MAX: usize = 128;
+const LARGE_REPLY_BACKOFF_US: u64 = 10_000_000;
 /// Waiting for the reads once is cheaper than recording more than this many replies.
 const RECORDS_PER_WAIT_MAX: usize = 16;
 
@@ -64,7 +68,17 @@ impl Client {
     #[cold]
     pub(super) fn receive_skip(&mut self, backend: &Backend, index: usize) {
         self.batch.operations[index].token = None;
-        self.schedule.no_segments_until_us = backend.now_us() + BACKOFF_US;
+        self.suspend_segments(backend, BACKOFF_US);
+    }
+
+    /// Records that the reply to a write has exceeded [`WRITE_REPLY_BYTES_MAX`].
+    pub(super) fn receive_large_write_reply(&mut self, backend: &Backend) {
+        self.suspend_segments(backend, LARGE_REPLY_BACKOFF_US);
+    }
+
+    fn suspend_segments(&mut self, backend: &Backend, duration_us: u64) {
+        let until_us = &mut self.schedule.no_segments_until_us;
+        *until_us = (*until_us).max(backend.now_us() + duration_us);
     }
 
     /// Marks the reads that need a record, and returns the end of the segment, if there is to be one.
