@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
@@ -11,6 +12,7 @@ from django.core.cache.backends.base import (
     DEFAULT_TIMEOUT,
     MEMCACHE_MAX_KEY_LENGTH,
     BaseCache,
+    CacheKeyWarning,
     default_key_func,
 )
 
@@ -42,7 +44,6 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _MAKE_KEY: Final = BaseCache.make_key
-_MAKE_AND_VALIDATE_KEY: Final = BaseCache.make_and_validate_key
 
 
 class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
@@ -139,6 +140,21 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         options = {**self._params.get("OPTIONS", {}), "near_cache": False}
         return type(self)(self._config.urls, {**self._params, "KEY_PREFIX": prefix, "OPTIONS": options})
 
+    def make_and_validate_key(self, key: Any, version: Any = None) -> Any:
+        if version is not None and type(version) is not int:
+            self._validate_version(version)
+        name = self.make_key(key, version=version)
+        self.validate_key(name)
+        return name
+
+    def _validate_version(self, version: object) -> None:
+        """Warn about a version whose keys ``clear`` would mistake for those of another ``KEY_PREFIX``."""
+        if isinstance(self.version, int) and not str(version).removeprefix("-").isdecimal():
+            message = (
+                f"clear() may keep the keys of version {version!r}; use integers, or make VERSION a string"
+            )
+            warnings.warn(message, CacheKeyWarning, stacklevel=4)
+
     def validate_key(self, key: Any) -> None:
         # Django's check is slow, so it sees only the keys that it may warn about.
         if type(key) is not str or len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
@@ -148,6 +164,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         """Map the full name of each key to the key."""
         if not self._has_default_keys():
             return {self.make_and_validate_key(key, version=version): key for key in keys}
+        if version is not None:
+            self._validate_version(version)
         prefix = self.make_key("", version)
         names = {f"{prefix}{key!s}": key for key in keys}
         if (
@@ -165,7 +183,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return (
             self.key_func is default_key_func
             and getattr(self.make_key, "__func__", None) is _MAKE_KEY
-            and getattr(self.make_and_validate_key, "__func__", None) is _MAKE_AND_VALIDATE_KEY
+            and getattr(self.make_and_validate_key, "__func__", None) is Backend.make_and_validate_key
         )
 
     def _key_pattern(self) -> KeyPattern:

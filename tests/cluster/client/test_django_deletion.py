@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from client_servers.django_backend import BACKEND
 from client_servers.django_backend import cache as cache
+from django.core.cache import CacheKeyWarning
 from django.test.utils import override_settings
 
 from pycluster.client import Cluster
@@ -163,6 +164,22 @@ def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster
         with pytest.raises(UsageError, match="'orders'"):
             cache.clear()
         assert client.keys() == [b"orders"]
+
+
+@pytest.mark.filterwarnings("error::django.core.cache.CacheKeyWarning")
+@pytest.mark.parametrize(("default", "version"), [(1, "2"), (1, -3), ("stable", "beta")])
+def test_recognised_version_is_cleared_without_a_warning(with_plain_port, default, version):
+    cache = ClusterCache(with_plain_port.url, {"KEY_PREFIX": "versions", "VERSION": default})
+    cache.set("page", 1, version=version)
+    cache.set_many({"other": 2}, version=version)
+    cache.clear()
+    assert cache.get_many(["page", "other"], version=version) == {}
+
+
+@pytest.mark.parametrize(("method", "args"), [("set", ("page", 1)), ("set_many", ({"page": 1},))])
+def test_version_that_clear_would_keep_causes_a_warning(cache, method, args):
+    with pytest.warns(CacheKeyWarning, match="version 'beta'"):
+        getattr(cache, method)(*args, version="beta")
 
 
 def test_keys_are_deleted_by_pattern_on_all_nodes(cache: ClusterCache) -> None:
