@@ -168,18 +168,15 @@ def test_connecting_and_reading_takes_at_most_ten_round_trips(servers: Servers) 
 
 @pytest.mark.parametrize(("name", "command"), [("redis", "GET k"), ("redis", "QUIT"), ("cache", "WATCH k")])
 def test_short_connection_leaves_no_link_in_time_wait(servers: Servers, name: str, command: str) -> None:
-    def links_in_time_wait() -> set[str]:
+    def link_states() -> dict[str, str]:
         rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
-        return {
-            local
-            for _, local, remote, state, *_ in rows
-            if state == TIME_WAIT and int(remote[-4:], 16) in servers.link_ports
-        }
+        return {row[1]: row[3] for row in rows if int(row[2][-4:], 16) in servers.link_ports}
 
     def visit() -> None:
         with servers.connect(name) as client:
             client.execute_command(*command.split())
 
-    before = links_in_time_wait()
+    # The idle timeout may close the shared links of earlier tests at any moment.
+    earlier = link_states()
     servers.network.run(visit)
-    assert links_in_time_wait() <= before
+    assert TIME_WAIT not in [state for link, state in link_states().items() if link not in earlier]
