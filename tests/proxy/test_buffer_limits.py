@@ -16,8 +16,8 @@ pytestmark = pytest.mark.extended
 
 OUTPUT_LIMIT_BYTES = 4 * MEBIBYTE
 OUTPUT_LIMITS = f"normal {OUTPUT_LIMIT_BYTES} 0 0 pubsub 16mb 0 0"
-PORT_LIMIT_BYTES = 48 * MEBIBYTE
-"""Twice `client-query-buffer-limit`."""
+PORT_LIMIT_BYTES = 160 * MEBIBYTE
+"""Twice `client-query-buffer-limit`. A quarter exceeds the 16 MiB that glibc may retain for each worker."""
 DISCONNECTIONS = "client_output_buffer_limit_disconnections"
 
 
@@ -67,7 +67,7 @@ def memory_bytes(pid: int, field: str) -> int:
 def test_stalled_subscribers_stay_within_the_limit_and_their_memory_returns_to_the_kernel(
     cluster: ProxiedCluster, ports: dict[str, int]
 ) -> None:
-    pid, count = cluster.proxy_process().pid, 20
+    pid, count = cluster.proxy_process().pid, 64
     with ExitStack() as stack:
         publisher = stack.enter_context(connect(ports["cache"]))
         for _ in range(count):
