@@ -70,7 +70,7 @@ impl Context<'_> {
 
 type Command = Vec<Vec<u8>>;
 
-/// What happens to a request that depends on a stalled disk or a held key, or is in an interrupted segment.
+/// The outcome of a request that depends on a stalled disk or a held key, or is in an interrupted segment.
 enum Wait {
     Postponed,
     Refused(Vec<u8>),
