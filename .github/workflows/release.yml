@@ -135,6 +135,11 @@ jobs:
         run: tar --create bench | tar --extract --skip-old-files --directory build/installed/lib/python*/site-packages/pycluster
       - name: Run the Python tests of the first tier
         run: build/installed/bin/pytest --tier 1 --numprocesses auto --dist loadfile --tb short
+      - name: Check that the client's wheel loads its accelerator, which the full wheel's tests have run
+        run: |
+          python -m venv build/client
+          build/client/bin/pip install dist/pycluster_client-*.whl
+          build/client/bin/python -I -c "from pycluster.client.protocol import accelerator; assert accelerator.IS_NATIVE"
 
   publish:
     name: Publish on PyPI
