@@ -91,9 +91,9 @@ def ack_replicas_warnings(config: "ClusterConfig", replicas: int) -> list[str]:
     if replicas > required:
         return []
     if replicas < required:
-        # Possible only in a multi-host cluster.
+        remedy = "more hosts join" if config.bus_port else "you run `add-node --replica-of PORT`"
         missing = "a replica" if required == 1 else f"{required} replicas"
-        return [f"each write must be acknowledged by {missing}: writes fail with NOACK until more hosts join"]
+        return [f"each write must be acknowledged by {missing}: writes fail with NOACK until {remedy}"]
     subject = "the only replica" if required == 1 else f"all {required} replicas"
     return [
         f"each write must be acknowledged by {subject}: writes fail with NOACK while a replica is "

@@ -221,14 +221,16 @@ def lease_error(directory: ClusterDirectory) -> str | None:
 
 
 def min_replica_count(directory: ClusterDirectory, config: ClusterConfig) -> int:
-    """Return the lowest replica count of any shard with slots, across all hosts."""
-    if not (config.bus_port and directory.config_file.exists()):
+    """Return the lowest replica count of any shard with slots or a port, across all hosts."""
+    if not directory.config_file.exists():
         return config.replicas
-    cluster_map = load_cluster_map(directory)
-    counts = [
-        len(cluster_map.members_by_shard[shard.shard_id]) - 1 for shard in cluster_map.shards if shard.slots
-    ]
-    return min(counts, default=config.replicas)
+    try:
+        cluster_map = load_cluster_map(directory)
+    except SupervisorError:
+        # `status` and the start of the bus report an unreadable state file.
+        return config.replicas
+    shards = [shard.shard_id for shard in cluster_map.shards if shard.slots or shard.plain_port]
+    return min((len(cluster_map.members_by_shard[each]) - 1 for each in shards), default=config.replicas)
 
 
 def own_host_id(directory: ClusterDirectory) -> str:

@@ -63,6 +63,19 @@ def test_add_node_can_add_a_replica_to_a_given_primary(up: Up, command_line: Com
     wait_until(lambda: nodes_of(command_line)[str(port + 2)]["link"] == "up", "the new replica's sync")
 
 
+@pytest.mark.extended
+def test_ack_warning_ends_once_every_shard_has_a_spare_replica(command_line: CommandLine) -> None:
+    port = find_free_port_range(9)
+    options = f"--port {port} --nodes 2 --redis-port {port + 8} --consistency acknowledged --detach"
+    command_line.succeed("up", *options.split())
+    primaries = [name for name, node in nodes_of(command_line).items() if node["role"] == "primary"]
+    assert len(primaries) == 2
+    for primary in primaries:
+        assert "the only replica" in command_line.run("status").stdout
+        command_line.succeed("add-node", "--replica-of", primary)
+    wait_until(lambda: "the only replica" not in command_line.run("status").stdout, "the end of the warning")
+
+
 @pytest.mark.extended("test_added_primary_and_replica_persist_across_a_cluster_restart")
 def test_added_node_serves_after_a_supervisor_crash(up: Up, command_line: CommandLine) -> None:
     up(nodes=2, replicas=0)
