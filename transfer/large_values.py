@@ -53,6 +53,11 @@ class RequestLimit:
     is_known: bool = True
     """False if the target hides its settings, so that the default is assumed."""
 
+    @property
+    def argument_bytes(self) -> int:
+        """The size of the largest argument. `proto-max-bulk-len` does not count the rest of the request."""
+        return self.size_bytes + (_REQUEST_OVERHEAD_BYTES if self.setting == "proto-max-bulk-len" else 0)
+
 
 class LargeValueWriter:
     """Writes the large values of one target.
@@ -75,7 +80,7 @@ class LargeValueWriter:
         limit = yield from self.request_limit(key)
         safe_bytes = limit.size_bytes if limit.is_known else ALWAYS_ACCEPTED_BYTES
         size_bytes = len(key) + len(payload)
-        if limit.is_known and len(key) > limit.size_bytes:
+        if limit.is_known and len(key) > limit.argument_bytes:
             return ValueTooLargeError(f"its name exceeds the target's {limit.setting}: raise that setting")
         if size_bytes <= min(safe_bytes, MEMORY_BYTES_MAX):
             return None
