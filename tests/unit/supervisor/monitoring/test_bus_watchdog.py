@@ -5,7 +5,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 import attrs
 import pytest
@@ -13,8 +13,10 @@ import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
+from pycluster.cluster.messages.requests import RequestDone
+from pycluster.cluster.messages.settings import AwaitSettings, ChangeSettingsRequest, SettingsReply
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -268,14 +270,22 @@ async def test_unresponsive_helper_is_killed(
     assert sleeping.wait() == -signal.SIGKILL
 
 
-async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        (AwaitSettings(host_id="a" * 40, base_version=1), SettingsReply()),
+        (ChangeSettingsRequest(request_id=0, change=ChangeSettings(since=1)), RequestDone(request_id=0)),
+    ],
+)
+async def test_settings_request_is_retried_across_bus_restart(
+    tmp_path: Path, message: object, expected: Any
+) -> None:
     directory = ClusterDirectory(tmp_path)
-    request = AwaitSettings(host_id="a" * 40, base_version=1)
-    replies: list[SettingsReply] = []
+    replies: list[object] = []
 
     async def query_once() -> None:
         replies.append(
-            await query_bus(directory.bus_socket, request, SettingsReply, timeout_s=WAIT_TIMEOUT_S)
+            await query_bus(directory.bus_socket, message, type(expected), timeout_s=WAIT_TIMEOUT_S)
         )
 
     with pytest.raises(BusUnresponsiveError, match="No such file"):
@@ -285,7 +295,7 @@ async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> N
     async with trio.open_nursery() as tasks:
         tasks.start_soon(query_once)
         await trio.testing.wait_all_tasks_blocked()
-        for reply in (None, SettingsReply()):
+        for reply in (None, expected):
             with trio.socket.socket(trio.socket.AF_UNIX) as listening:
                 await listening.bind(str(directory.bus_socket))
                 listening.listen()
@@ -296,4 +306,4 @@ async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> N
                 if reply is not None:
                     await frames.send(encode(reply))
     supervisor.release()
-    assert replies == [SettingsReply()]
+    assert replies == [expected]
