@@ -324,9 +324,9 @@ def test_node_has_lost_its_bus(cluster: DiagnosedCluster) -> None:
     (host.cli.path / "nodes").symlink_to(moved / "nodes")
     cluster.hosts[-1] = host.with_cli(attrs.evolve(host.cli, path=moved))
     cluster.faulty.cli.succeed("up", "--detach")
-    finding = cluster.expect(
-        f"bus-link .*{PORT}: .*wrong primary", symptoms=f"quorum .*no write lease.*restart {PORT}"
-    )
+    # Without a lease, the host's other replica cannot sync, which is reported after a while.
+    symptoms = f"quorum .*no write lease.*restart {PORT}|replication .*waiting for a lease"
+    finding = cluster.expect(f"bus-link .*{PORT}: .*wrong primary", symptoms=symptoms)
     assert "ok" not in [each.cli.status()["state"] for each in cluster.hosts]
     cluster.apply(finding)
 

@@ -74,6 +74,8 @@ def start_shards_on_two_hosts(hosts: tuple[Host, ...], *up_args: str) -> tuple[t
         host.join(first)
     wait_for_voters(first, 3)
     wait_for_replicas(first, 2)
+    # An in-sync replica cannot be promoted until it has applied the cluster-wide settings.
+    second.cli.wait_until_healthy()
     source, other = (
         primary_address(hosts, SLOT),
         0 if primary_address(hosts, 0) != primary_address(hosts, SLOT) else 16_383,

@@ -90,6 +90,7 @@ def test_host_with_a_stalled_disk_diagnoses_the_current_map(hosts: tuple[Host, .
         third.join(first)
         wait_for_voters(first, 3)
         wait_for_replicas(first, 2)
+        second.cli.wait_until_healthy()
 
         def primary_ids() -> set[str]:
             state = HostState(first.cli.directory, first.cli.config).state
