@@ -115,6 +115,7 @@ def test_subscriber_survives_a_switchover_while_its_bus_is_stalled(hosts: tuple[
     remote.up("--nodes", "2", "--replicas", "1", "--cache-port", f"{CACHE_PORT},timeout=60", *options)
     local.join(remote, "--nodes", "1")
     wait_for_replicas(remote, 1)
+    remote.cli.wait_until_healthy()
     bus = local.cli.bus
     with (
         local.client(CACHE_PORT).pubsub() as subscriber,
