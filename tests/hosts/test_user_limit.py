@@ -69,7 +69,9 @@ def test_cluster_at_the_user_and_size_limits_fails_over_restarts_and_is_restored
             lambda: all(_count(host, index) > USERS_MAX for host in hosts for index in (0, 1)), "the users"
         )
     _assert_refused(first, "the user limit", "acl", "set", "ada", "on")
-    with _step("change at a Redis port"), second.connect(REDIS_PORT, is_admin=True) as port:
+    # After a timeout, redis-py would repeat the deletion, which then finds no user.
+    port = second.connect(REDIS_PORT, is_admin=True, socket_timeout=STEP_TIMEOUT_S)
+    with _step("change at a Redis port"), port:
         with pytest.raises(redis.ResponseError, match="the user limit"):
             port.execute_command("ACL", "SETUSER", "ada")
         assert port.execute_command("ACL", "DELUSER", _name(1)) == 1
