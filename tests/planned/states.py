@@ -19,7 +19,7 @@ LAG_S = 0.6
 LARGE_BYTES = 12_000_000
 SMALL_BUFFER = "replica 2mb 2mb 1"
 BALLAST_BYTES = 65_536
-SLOW_SAVE_US = 1_000
+KEY_DELAY_US_MAX, SLOW_SAVE_US = 1_000, 3_000_000
 MANY_KEYS = 500_000
 FILL_SCRIPT = "for i = 1, ARGV[1] do server.call('SET', KEYS[1] .. i, i) end"
 BUSY_SCRIPT = "local x = 0 for i = 1, 2e8 do x = x + i end return server.call('SET', KEYS[1], x)"
@@ -73,8 +73,10 @@ def output_buffer_overrun(trial: Trial) -> Iterator[None]:
 
 @contextmanager
 def saving(trial: Trial) -> Iterator[None]:
-    """All nodes are running a slow BGSAVE."""
-    with _setting(trial, trial.nodes(), "rdb-key-save-delay", SLOW_SAVE_US):
+    """All nodes are running a BGSAVE that takes a few seconds, even if an earlier state added many keys."""
+    key_count = max(trial.redis(node, "DBSIZE") for node in trial.nodes())
+    delay_us = min(KEY_DELAY_US_MAX, SLOW_SAVE_US // max(key_count, 1))
+    with _setting(trial, trial.nodes(), "rdb-key-save-delay", delay_us):
         for node in trial.nodes():
             trial.redis(node, "BGSAVE")
         yield
