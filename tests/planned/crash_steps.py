@@ -28,7 +28,7 @@ def kill_primary(trial: Trial) -> None:
 def kill_acknowledging_nodes(trial: Trial) -> None:
     """While one replica lags, kill the primary and the other replica. Both restart from their files."""
     primary = trial.primary
-    other, lagging = [node for node in trial.nodes() if node.primary == primary.name][:2]
+    other, lagging = trial.replicas(2)
     trial.make_replica_lag(lagging)
     trial.writer.wait_until_writable()
     for node in (primary, other):
@@ -57,7 +57,8 @@ def cut_power_in_rewrite(trial: Trial) -> None:
 
     The primary has been idle for a while, so its files are older than the replica's but contain more data.
     """
-    primary, replica = trial.primary, trial.replica
+    # The primary must accept writes while this replica is down.
+    primary, replica = trial.primary, trial.replicas(1 + trial.plan.ack_replicas)[0]
     trial.redis(primary, "CONFIG", "SET", "repl-backlog-size", BACKLOG_BYTES)
     trial.redis(primary, "CONFIG", "SET", "repl-diskless-sync-delay", SYNC_DELAY_S)
     trial.redis(primary, "CONFIG", "SET", "repl-ping-replica-period", SYNC_DELAY_S)

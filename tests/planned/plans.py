@@ -84,6 +84,11 @@ class Plan:
         return 1 if self.is_plain else int(self.shape[-1])
 
     @property
+    def ack_replicas(self) -> int:
+        """The number of replicas that a write needs."""
+        return int("acknowledged" in SETTINGS[self.settings])
+
+    @property
     def survives_shutdown(self) -> bool:
         """Whether the data survives a clean shutdown of all nodes."""
         return self.settings not in ("nosave", "ack")

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 import attrs
 from planned import crash_steps, imports, interruptions, node_steps, shard_steps, stops
 from planned.interruptions import overlapping, try_restart
-from planned.plans import SETTINGS, Plan
+from planned.plans import Plan
 from planned.states import STATES
 from planned.trial import Trial
 
@@ -22,6 +22,8 @@ class Step:
     needs_slots: bool = False
     needs_aof: bool = False
     needs_acknowledged: bool = False
+    needs_spare_replica: bool = False
+    """Whether writes must succeed while one replica is down."""
 
 
 STEPS: Mapping[str, Step] = {
@@ -59,7 +61,7 @@ STEPS: Mapping[str, Step] = {
         crash_steps.kill_acknowledging_nodes, replicas=2, needs_aof=True, needs_acknowledged=True
     ),
     "move-here-kill": Step(crash_steps.move_and_kill, needs_slots=True, shards=2, replicas=1),
-    "power-cut-in-rewrite": Step(crash_steps.cut_power_in_rewrite, replicas=1, needs_aof=True),
+    "power-cut-in-rewrite": Step(crash_steps.cut_power_in_rewrite, needs_spare_replica=True, needs_aof=True),
     "down": Step(stops.down_and_up),
     "sigterm-supervisor": Step(stops.stop_supervisor(signal.SIGTERM)),
     "sigint-supervisor": Step(stops.stop_supervisor(signal.SIGINT)),
@@ -89,11 +91,10 @@ def fits(plan: Plan) -> bool:
     """Return whether the plan's cluster meets the requirements of all its states and steps."""
     if any(STATES[event.state].needs_root for event in plan.events) and os.geteuid():
         return False
-    is_acknowledged = "acknowledged" in SETTINGS[plan.settings]
-    if is_acknowledged and not plan.replicas:
-        return False
     steps = [STEPS[event.step] for event in plan.events]
-    if not is_acknowledged and any(step.needs_acknowledged for step in steps):
+    if plan.replicas < plan.ack_replicas + any(step.needs_spare_replica for step in steps):
+        return False
+    if not plan.ack_replicas and any(step.needs_acknowledged for step in steps):
         return False
     if plan.is_plain and any(step.needs_slots for step in steps):
         return False

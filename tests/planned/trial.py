@@ -203,9 +203,16 @@ class Trial:
     @property
     def replica(self) -> Node:
         """The first replica of `primary`."""
+        return self.replicas(1)[0]
+
+    def replicas(self, count: int) -> list[Node]:
+        """Return the first `count` replicas of `primary`."""
         nodes = self.nodes()
         primary = self._first([node for node in nodes if node.is_serving_primary])
-        return self._first([node for node in nodes if node.primary == primary.name])
+        replicas = [node for node in nodes if node.primary == primary.name]
+        if len(replicas) < count:
+            raise NoSuchNodeError(f"{primary.name} has too few replicas")
+        return replicas[:count]
 
     @property
     def other_primary(self) -> Node:
