@@ -98,7 +98,7 @@ class StartupMonitor:
         if self._tree.is_serving or self.awaited_hosts or self.stop_requested.is_set():
             return ""
         error = self.startup_error()
-        if self._was_up_before and self._crash_looping.is_set() and await self._wait_for_failover():
+        if self._was_up_before and await self._wait_for_failover():
             return str(error)
         raise error
 

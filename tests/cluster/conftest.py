@@ -37,11 +37,12 @@ def command_line(tmp_path: Path) -> Iterator[CommandLine]:
 def up(command_line: CommandLine) -> Callable[..., int]:
     """A function that starts a background cluster, waits for its replicas, and returns its first port."""
 
-    def bring_up(*, nodes: int = 2, replicas: int = 0) -> int:
+    def bring_up(*options: str, nodes: int = 2, replicas: int = 0) -> int:
         # Leave free ports after the last node for nodes that a test adds.
         port = find_free_port_range(2 * nodes + 2)
         command_line.succeed(
-            *("up", "--detach", "--nodes", str(nodes), "--replicas", str(replicas), "--port", str(port))
+            *("up", "--detach", "--nodes", str(nodes), "--replicas", str(replicas), "--port", str(port)),
+            *options,
         )
         wait_in_sync(command_line.path)
         return port

@@ -128,6 +128,20 @@ def test_new_supervisor_starts_only_missing_nodes(up: Up, command_line: CommandL
     assert after[str(port + 1)] == before[str(port + 1)]
 
 
+@pytest.mark.extended("waits for the startup timeout")
+def test_new_supervisor_starts_despite_a_hung_replica(up: Up, command_line: CommandLine) -> None:
+    # The bus must not kill the replica during the start.
+    port = up("--cluster-node-timeout", "60000", nodes=2, replicas=1)
+    replica = command_line.node_process(1)
+    command_line.kill_supervisor()
+    replica.send_signal(signal.SIGSTOP)
+    output = command_line.succeed("up", "--detach")
+    assert "1 node is serving" in output
+    assert f"{port + 1} is not serving after 30 s" in output
+    kill_process(replica)
+    command_line.wait_until_healthy("the restart of the replica")
+
+
 @pytest.mark.extended
 def test_status_and_down_work_without_a_supervisor(up: Up, command_line: CommandLine) -> None:
     up()
