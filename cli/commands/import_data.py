@@ -61,7 +61,8 @@ PAUSE_S_MAX = 600.0
 @click.option(
     "--replace",
     is_flag=True,
-    help="Allow a target that already has data. Keys and search indexes with the same name are overwritten.",
+    help="Allow a target that already has data. Keys and search indexes with the same name are overwritten. "
+    "With --redis-port, all of the port's data is replaced.",
 )
 @click.option("--follow", is_flag=True, help="Keep replicating until Ctrl-C, then verify and exit.")
 @click.option(

@@ -18,7 +18,12 @@ def import_from_redis(trial: Trial) -> None:
         data = {f"copied:{number}": str(number) for number in range(KEYS)}
         source.mset(data)
         target_args = ("--plain-port", str(trial.plain_port)) if trial.plan.is_plain else ()
-        if trial.command("import", f"redis://127.0.0.1:{trial.spare_port}", "--replace", *target_args):
+        is_done = trial.command("import", f"redis://127.0.0.1:{trial.spare_port}", "--replace", *target_args)
+        if trial.plan.is_plain:
+            # An import into a port replaces all of its data.
+            with trial.writer.paused():
+                trial.writer.forget()
+        if is_done:
             trial.writer.expect(data)
 
 
