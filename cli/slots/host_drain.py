@@ -40,7 +40,8 @@ def preview_drain(
     if not is_forced and preview.obstacle:
         raise InputError(f"nothing was moved, because {balance_warning(preview)}; --force drains anyway")
     if shares_cache and not is_forced:
-        smaller = with_shared_port_replicas(attrs.evolve(layout, refused=()))
+        limits_bytes = {member.node_id: member.maxmemory_bytes for member in state.cluster_map.members}
+        smaller = with_shared_port_replicas(attrs.evolve(layout, refused=()), limits_bytes)
         if smaller is None or preview_plan(smaller).obstacle:
             raise InputError(
                 "nothing was moved, because a port needs a new replica, and the data would not fit in the "

@@ -1,6 +1,6 @@
 """Executes plans on a layout in memory, to show their steps and their result before anything moves."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import attrs
 
@@ -12,6 +12,7 @@ from pycluster.cluster.placement.scheduler import schedule_steps
 from pycluster.cluster.placement.steps import Disband, MoveSlots, Promote, Release, Replicate, Step
 from pycluster.cluster.placement.surplus import removable_port_replicas
 from pycluster.cluster.slots import from_bitset, to_bitset
+from pycluster.cluster.view import NodeId
 
 
 @attrs.frozen
@@ -57,14 +58,20 @@ def preview_plan(layout: Layout, goals: Goals | None = None) -> Preview:
         goals, is_fresh = choose_goals(layout), True
 
 
-def with_shared_port_replicas(layout: Layout) -> Layout | None:
+def with_shared_port_replicas(layout: Layout, limits_bytes: Mapping[NodeId, int]) -> Layout | None:
     """Return the layout after the missing port replicas have started on hosts that use `--cache`. Return None
     if every host would refuse a replica, because the reduced limits would lose data.
+
+    `limits_bytes` has each node's `maxmemory`, which is its capacity plus its replication backlog.
     """
+    backlogs_bytes = {
+        node_id: max(limits_bytes.get(node_id, 0) - node.capacity_bytes, 0)
+        for node_id, node in layout.nodes_by_id.items()
+    }
     while replica := next(choose_port_replicas(layout), None):
         if replica in layout.refused:
             return None
-        after = _with_port_replica(_with_smaller_shares(layout, replica.host_id), replica)
+        after = _with_port_replica(_with_smaller_shares(layout, replica.host_id, backlogs_bytes), replica)
         nodes = (node for node in after.nodes_by_id.values() if node.host_id == replica.host_id)
         shards = layout.shards_by_node
         if all(has_room(node, shards[node.node_id]) for node in nodes if node.node_id in shards):
@@ -116,12 +123,16 @@ def _after_sync(shard: Shard) -> Shard:
     return attrs.evolve(shard, nodes=tuple(attrs.evolve(node, is_synced=node.is_up) for node in shard.nodes))
 
 
-def _with_smaller_shares(layout: Layout, host_id: HostId) -> Layout:
-    """Return the layout after a host's nodes have shrunk equally to make memory available for a new node."""
+def _with_smaller_shares(layout: Layout, host_id: HostId, backlogs_bytes: Mapping[NodeId, int]) -> Layout:
+    """Return the layout after a host's limits have shrunk equally to make memory available for a new node.
+
+    The backlogs keep their size, which underestimates the capacity of a node with less than 40 MiB.
+    """
     count = sum(node.host_id == host_id for node in layout.nodes_by_id.values())
 
     def shrink(node: Node) -> Node:
-        share_bytes = node.capacity_bytes * count // (count + 1)
+        limit_bytes = node.capacity_bytes + backlogs_bytes.get(node.node_id, 0)
+        share_bytes = max(node.capacity_bytes - limit_bytes // (count + 1), 0)
         return attrs.evolve(node, capacity_bytes=share_bytes) if node.host_id == host_id else node
 
     shards = (attrs.evolve(shard, nodes=tuple(map(shrink, shard.nodes))) for shard in layout.shards)

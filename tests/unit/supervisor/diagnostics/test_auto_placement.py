@@ -86,6 +86,14 @@ def test_drain_is_accepted_if_the_data_fits_in_the_shares_of_the_cache(host: str
     assert preview_drain(cluster_with_a_port(fill), [host], is_forced=False, shares_cache=True).steps
 
 
+def test_drain_needs_force_if_the_backlogs_leave_too_little_of_the_smaller_shares() -> None:
+    state = cluster_with_a_port(0.4)
+    members = [Mock(node_id=node_id, maxmemory_bytes=2 * GIB) for node_id in state.layout.nodes_by_id]
+    with_backlogs = attrs.evolve(state, cluster_map=Mock(members=members))
+    with pytest.raises(InputError, match="would not fit in the smaller shares of --cache"):
+        preview_drain(with_backlogs, ["3"], is_forced=False, shares_cache=True)
+
+
 def test_replicas_on_a_draining_host_are_not_reported_as_missing() -> None:
     assert not list(describe_weaknesses(even_cluster(3, 2, nodes=2, fill=0.7).with_leaving_hosts(["2"])))
 
