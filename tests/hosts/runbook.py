@@ -22,6 +22,7 @@ from pycluster.chaos.replicas.comparison import compare_cluster
 from pycluster.chaos.topology import Topology
 from pycluster.cluster.placement.layout import KEPT_SHARE_MIN
 from pycluster.supervisor.hints import DIRECTORY_DEFAULT
+from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 
 RUNBOOK_TIMEOUT_S = 900
 
@@ -106,6 +107,16 @@ class Runbook:
                 count += len(keys)
             self.keys[CACHE_PORT] = sorted({key.decode() for key in client.scan_iter(count=1_000)})
         self.save(*hosts)
+
+    def wait_for_reported_sizes(self, host: Host) -> None:
+        """Wait until the coordinator knows the size of the full cache. Nodes report it every few seconds."""
+        cached_bytes = (1 - EVICTED_SHARE_MAX) * len(self.keys[CACHE_PORT]) * VALUE_BYTES
+
+        def reported_bytes() -> int:
+            shards = local_client(host.cli.directory).query().layout.shards
+            return sum(min(shard.data_bytes, shard.capacity_bytes) for shard in shards if shard.slots)
+
+        wait_until(lambda: reported_bytes() >= cached_bytes, "the nodes' memory reports")
 
     def accept_evictions(self, host: Host) -> None:
         """Expect only the cache's remaining keys, after shards have shrunk to fit smaller replicas."""

@@ -76,6 +76,7 @@ def test_capacity_is_added_with_manual_placement(runbook: Runbook) -> None:
 def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
     first, *_others, fourth = hosts = runbook.create(4)
     remove, raise_limit = guide_commands("hosts.md#remove-a-host")
+    runbook.wait_for_reported_sizes(first)
     assert "nothing was moved" in runbook.run(first, remove, status=2)
     # The drain must finish with the smallest size that its preview accepts. That size is larger if the
     # leaving host has the port's replica, whose replacement takes a share of another host's cache.
