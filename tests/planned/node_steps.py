@@ -48,11 +48,17 @@ def rolling(trial: Trial) -> None:
 
 
 def change_startup_setting(trial: Trial) -> None:
-    """Change a setting that requires a node restart."""
+    """Change a setting that requires a node restart. After a failure, `status` advises repeating that."""
     value = str(600 + len(trial.log))
-    if trial.command("up", "--tcp-backlog", value):
-        for node in trial.nodes():
+
+    def change() -> bool:
+        is_done = trial.command("up", "--tcp-backlog", value)
+        for node in trial.nodes() if is_done else ():
             assert trial.setting(node, "tcp-backlog") == value, "tcp-backlog was not changed"
+        return is_done
+
+    if not change():
+        trial.failed_change = change
 
 
 def change_runtime_setting(trial: Trial) -> None:

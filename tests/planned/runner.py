@@ -6,6 +6,7 @@ from planned.plans import Event, Plan
 from planned.states import STATES
 from planned.steps import STEPS
 from planned.trial import NoSuchNodeError, Trial
+from support.waiting import wait_until
 
 from pycluster.chaos.replicas.comparison import compare_cluster
 from pycluster.chaos.topology import Topology
@@ -36,7 +37,7 @@ def run_event(trial: Trial, event: Event) -> None:
     lost and no replica differs.
     """
     trial.log.append(f"--- {event}")
-    trial.accepts_loss = False
+    trial.accepts_loss, trial.failed_change = False, None
     state = STATES[event.state]
     try:
         with state.enter(trial):
@@ -47,6 +48,8 @@ def run_event(trial: Trial, event: Event) -> None:
         # An earlier event may have removed the node that this one needs.
         trial.log.append(str(exc))
     trial.writer.wait_until_writable()
+    if trial.failed_change is not None:
+        wait_until(trial.failed_change, "the change to succeed once the fault has ended")
     trial.cli.wait_until_healthy(f"a healthy cluster after {event}")
     with trial.writer.paused():
         lost = trial.writer.describe_losses()

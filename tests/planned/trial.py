@@ -3,7 +3,7 @@
 import itertools
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -81,6 +81,8 @@ class Trial:
         self.writer = Writer(client_factory([("127.0.0.1", port) for port in ports]), seed)
         self.accepts_loss = False
         """Whether the current step is allowed to lose unreplicated writes."""
+        self.failed_change: Callable[[], bool] | None = None
+        """Repeats a change that the current step left incomplete, and returns whether it has succeeded."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
