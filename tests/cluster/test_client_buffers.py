@@ -186,12 +186,13 @@ def test_unread_replies_do_not_cause_evictions(cache):
     ids=["unread replies", "open transaction"],
 )
 def test_stalled_clients_with_large_buffers_are_disconnected(cache, held):
+    # CONFIG SET enforces the limit, so it evicts keys for the statistics that earlier reads have allocated.
+    cache.redis.config_set("client-stall-timeout", 1)
     before = cache.evicted(), cache.redis.info("stats")["evicted_clients"]
     with cache.connect(cache.port) as large, cache.connect(cache.port) as small:
-        large.sendall(held)
         request = encode((b"ECHO", b"patient"))
         small.sendall(request[:-5])
-        cache.redis.config_set("client-stall-timeout", 1)
+        large.sendall(held)
         wait_until(lambda: cache.redis.info("stats")["evicted_clients"] > before[1], "the disconnection")
         small.sendall(request[-5:])
         assert small.recv(100) == b"$7\r\npatient\r\n"
