@@ -65,6 +65,8 @@ def change_runtime_setting(trial: Trial) -> None:
     """Change a setting that nodes apply at runtime."""
     value = str(10 + len(trial.log))
     if trial.command("up", "--hz", value):
+        if "will be applied once it responds" in trial.log[-1]:
+            trial.cli.wait_until_healthy("the hung node's recovery")
         assert {trial.setting(node, "hz") for node in trial.nodes()} == {value}, "hz was not changed"
 
 

@@ -4,10 +4,9 @@ Each state is a context manager. On exit it removes the fault, and the cluster r
 """
 
 import signal
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
-from threading import Thread
+from threading import Thread, Timer
 
 import attrs
 from planned.trial import Node, NoSuchNodeError, Trial
@@ -16,6 +15,8 @@ from support.waiting import wait_until
 SYNC_DELAY_S = 3
 """Long enough for any step to start before the sync does."""
 LAG_S = 0.6
+SPARED_AFTER_S = 45
+"""Longer than the node timeout, after which a hung replica is killed unless it may have the only copy."""
 LARGE_BYTES = 12_000_000
 SMALL_BUFFER = "replica 2mb 2mb 1"
 BALLAST_BYTES = 65_536
@@ -46,7 +47,7 @@ def lagging(trial: Trial) -> Iterator[None]:
     """The replica is paused and lags, but too briefly for failure detection."""
     replica = trial.replica
     trial.make_replica_lag(replica)
-    resume_thread = Thread(target=_resume_later, args=(trial, replica))
+    resume_thread = Timer(LAG_S, _resume, (trial, replica))
     resume_thread.start()
     try:
         yield
@@ -56,9 +57,17 @@ def lagging(trial: Trial) -> Iterator[None]:
 
 @contextmanager
 def stopped(trial: Trial) -> Iterator[None]:
-    """The replica is paused until it is killed as a hung node."""
-    trial.send_signal(trial.replica, signal.SIGSTOP)
-    yield
+    """The replica is paused until it is killed as a hung node. If its primary exits first, the shard waits
+    for the replica instead, which is then resumed as `status` advises.
+    """
+    replica = trial.replica
+    trial.send_signal(replica, signal.SIGSTOP)
+    timer = Timer(SPARED_AFTER_S, _resume, (trial, replica))
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
 
 
 @contextmanager
@@ -166,7 +175,6 @@ def _setting(trial: Trial, nodes: list[Node], name: str, value: object) -> Itera
             trial.redis(node, "CONFIG", "SET", name, before)
 
 
-def _resume_later(trial: Trial, replica: Node) -> None:
-    time.sleep(LAG_S)
+def _resume(trial: Trial, replica: Node) -> None:
     with suppress(NoSuchNodeError):
         trial.send_signal(replica, signal.SIGCONT)

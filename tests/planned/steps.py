@@ -22,8 +22,8 @@ class Step:
     needs_slots: bool = False
     needs_aof: bool = False
     needs_acknowledged: bool = False
-    needs_spare_replica: bool = False
-    """Whether writes must succeed while one replica is down."""
+    writes_without_a_replica: bool = False
+    """Whether the step waits for writes to succeed while one replica is down."""
 
 
 STEPS: Mapping[str, Step] = {
@@ -58,10 +58,15 @@ STEPS: Mapping[str, Step] = {
     "replicate-other": Step(shard_steps.replicate_another, needs_slots=True, shards=2, replicas=1),
     "kill-primary": Step(crash_steps.kill_primary),
     "kill-who-confirmed": Step(
-        crash_steps.kill_acknowledging_nodes, replicas=2, needs_aof=True, needs_acknowledged=True
+        crash_steps.kill_acknowledging_nodes,
+        writes_without_a_replica=True,
+        needs_aof=True,
+        needs_acknowledged=True,
     ),
     "move-here-kill": Step(crash_steps.move_and_kill, needs_slots=True, shards=2, replicas=1),
-    "power-cut-in-rewrite": Step(crash_steps.cut_power_in_rewrite, needs_spare_replica=True, needs_aof=True),
+    "power-cut-in-rewrite": Step(
+        crash_steps.cut_power_in_rewrite, writes_without_a_replica=True, needs_aof=True
+    ),
     "down": Step(stops.down_and_up),
     "sigterm-supervisor": Step(stops.stop_supervisor(signal.SIGTERM)),
     "sigint-supervisor": Step(stops.stop_supervisor(signal.SIGINT)),
@@ -92,7 +97,8 @@ def fits(plan: Plan) -> bool:
     if any(STATES[event.state].needs_root for event in plan.events) and os.geteuid():
         return False
     steps = [STEPS[event.step] for event in plan.events]
-    if plan.replicas < plan.ack_replicas + any(step.needs_spare_replica for step in steps):
+    writing = [STATES[event.state] for event in plan.events if STEPS[event.step].writes_without_a_replica]
+    if plan.replicas < plan.ack_replicas + bool(writing) or not all(state.is_writable for state in writing):
         return False
     if not plan.ack_replicas and any(step.needs_acknowledged for step in steps):
         return False
