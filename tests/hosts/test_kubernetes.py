@@ -98,7 +98,9 @@ def test_tls_cluster_recovers_from_pod_rescheduling_and_a_lost_volume(
         pods[2].machine.run(lambda: connect(pods[0].machine.address, NODE_PORT))
     back_up_and_restore(objects, volumes_dir / "pods", machines[3], client(pods[1], "secret", **tls))
     wait_for_three_voters(pods[1])
-    stop(*processes)
+    # If all pods stopped together, the first could be the last primary, whose volume the shards wait for.
+    stop(processes[0])
+    stop(*processes[1:])
     shutil.rmtree(directory(pods[0]))
     moved = make_pods(release, volumes_dir / "pods", machines[1:])
     # The pod with the empty volume can join only after the other two have formed a quorum.
