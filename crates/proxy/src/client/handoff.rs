@@ -9,7 +9,7 @@ use pycluster_resp::slot::SlotIndex;
 use pycluster_tls::Transport;
 use rustix::io::Errno;
 
-use super::operation::{Details, Operation, State};
+use super::operation::{Details, Kind, Operation, State};
 use super::schedule::OTHER_EPOCH;
 use super::{Access, Batch, Client, ClientState, Completion, Dedicated, Tracking};
 use crate::backend::{Backend, Token};
@@ -41,8 +41,16 @@ impl Client {
             operation.state == State::Sent
                 && operation.details.as_ref().is_some_and(|details| details.is_probe)
         };
+        // An import drops the token of an answered read, and so does any reply in release 0.8.0. The retry of that read
+        // would see the later writes of its segment.
+        let is_recorded_read =
+            |operation: &Operation| operation.kind == Kind::Read && operation.token.is_some();
         self.parser.can_reassemble()
-            && !self.batch.operations.iter().any(is_probe)
+            && !self
+                .batch
+                .operations
+                .iter()
+                .any(|operation| is_probe(operation) || is_recorded_read(operation))
             && self.batch.groups.iter().all(|group| is_wait(&group.completion))
             && self.state.as_ref().is_none_or(|state| state.invalidations.is_empty())
     }

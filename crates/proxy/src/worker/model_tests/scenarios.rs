@@ -19,6 +19,8 @@ const FEW_STEPS: usize = 50;
 struct Scenario {
     cluster: Cluster,
     port: Port,
+    /// The port that passes its clients to `port`.
+    predecessor: Option<Port>,
     client: UnixStream,
     dice: Dice,
     now_us: u64,
@@ -40,8 +42,15 @@ impl Scenario {
         let port = Port::new(port_options(purpose, is_sharded, false), cluster.routes(), START_US);
         let client = port.connect();
         client.set_nonblocking(true).unwrap();
-        let mut scenario =
-            Self { cluster, port, client, dice: Dice::new(0), now_us: START_US, is_closed: false };
+        let mut scenario = Self {
+            cluster,
+            port,
+            predecessor: None,
+            client,
+            dice: Dice::new(0),
+            now_us: START_US,
+            is_closed: false,
+        };
         assert_eq!(scenario.exchange("GET {1}:1:1:0\r\n", FEW_STEPS), "$6\r\n1:0:0:\r\n");
         scenario
     }
@@ -52,12 +61,21 @@ impl Scenario {
         std::mem::replace(&mut self.client, client)
     }
 
+    fn restart_proxy(&mut self) {
+        let successor = Port::new(self.port.shared.options, self.cluster.routes(), self.now_us);
+        self.predecessor.insert(std::mem::replace(&mut self.port, successor)).stop(true);
+    }
+
     /// Sends requests, and returns the bytes that arrive within `steps_count` steps.
     fn exchange(&mut self, requests: &str, steps_count: usize) -> String {
         self.client.write_all(requests.as_bytes()).unwrap();
         let mut received = Vec::new();
         for _ in 0..steps_count {
             self.now_us += STEP_US;
+            if let Some(predecessor) = &mut self.predecessor {
+                predecessor.step(self.now_us);
+                predecessor.pass_clients(&self.port);
+            }
             self.port.step(self.now_us);
             self.cluster.step(&mut self.dice, self.now_us);
             let result = self.client.read_to_end(&mut received);
@@ -192,6 +210,22 @@ fn retried_reads_get_their_recorded_replies_after_later_writes_have_run() {
         assert!(scenario.cluster.data.executed.contains(&5));
         scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
         assert_eq!(scenario.exchange("", FEW_STEPS), THEIR_REPLIES);
+    }
+}
+
+#[test]
+fn client_is_passed_to_the_successor_only_after_its_recorded_reads() {
+    for purpose in [Purpose::Redis, Purpose::Cache] {
+        let mut scenario = Scenario::connect(purpose, 1);
+        scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
+        scenario.exchange("", FEW_STEPS);
+        assert_eq!(scenario.exchange(READS_AND_WRITES, FEW_STEPS), "");
+        scenario.restart_proxy();
+        assert_eq!(scenario.exchange("", 3 * FEW_STEPS), "");
+        assert_eq!(scenario.port.shared.connected_clients(), 0);
+        scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
+        assert_eq!(scenario.exchange("", FEW_STEPS), THEIR_REPLIES);
+        assert_eq!((scenario.is_closed, scenario.port.shared.connected_clients()), (false, 1));
     }
 }
 
