@@ -14,6 +14,8 @@ from pycluster.cluster.placement.surplus import removable_port_replicas
 from pycluster.cluster.slots import from_bitset, to_bitset
 from pycluster.cluster.view import NodeId
 
+_BACKLOG_BYTES_DEFAULT = 10 << 20
+
 
 @attrs.frozen
 class Preview:
@@ -64,18 +66,15 @@ def with_shared_port_replicas(layout: Layout, limits_bytes: Mapping[NodeId, int]
 
     `limits_bytes` has each node's `maxmemory`, which is its capacity plus its replication backlog.
     """
-    backlogs_bytes = {
-        node_id: max(limits_bytes.get(node_id, 0) - node.capacity_bytes, 0)
-        for node_id, node in layout.nodes_by_id.items()
-    }
     while replica := next(choose_port_replicas(layout), None):
         if replica in layout.refused:
             return None
-        after = _with_port_replica(_with_smaller_shares(layout, replica.host_id, backlogs_bytes), replica)
+        smaller, shares_bytes = _with_smaller_shares(layout, replica.host_id, limits_bytes)
+        after = _with_port_replica(smaller, replica)
         nodes = (node for node in after.nodes_by_id.values() if node.host_id == replica.host_id)
         shards = layout.shards_by_node
         if all(has_room(node, shards[node.node_id]) for node in nodes if node.node_id in shards):
-            layout = after
+            layout, limits_bytes = after, {**limits_bytes, **shares_bytes}
         else:
             layout = attrs.evolve(layout, refused=(*layout.refused, replica))
     return layout
@@ -123,20 +122,28 @@ def _after_sync(shard: Shard) -> Shard:
     return attrs.evolve(shard, nodes=tuple(attrs.evolve(node, is_synced=node.is_up) for node in shard.nodes))
 
 
-def _with_smaller_shares(layout: Layout, host_id: HostId, backlogs_bytes: Mapping[NodeId, int]) -> Layout:
-    """Return the layout after a host's limits have shrunk equally to make memory available for a new node.
-
-    The backlogs keep their size, which underestimates the capacity of a node with less than 40 MiB.
+def _with_smaller_shares(
+    layout: Layout, host_id: HostId, limits_bytes: Mapping[NodeId, int]
+) -> tuple[Layout, dict[NodeId, int]]:
+    """Shrink a host's limits equally to make memory available for a new node. Return the resulting layout and
+    the new limits of the host's nodes.
     """
     count = sum(node.host_id == host_id for node in layout.nodes_by_id.values())
+    shares_bytes: dict[NodeId, int] = {}
 
     def shrink(node: Node) -> Node:
-        limit_bytes = node.capacity_bytes + backlogs_bytes.get(node.node_id, 0)
-        share_bytes = max(node.capacity_bytes - limit_bytes // (count + 1), 0)
-        return attrs.evolve(node, capacity_bytes=share_bytes) if node.host_id == host_id else node
+        if node.host_id != host_id:
+            return node
+        limit_bytes = max(limits_bytes.get(node.node_id, 0), node.capacity_bytes)
+        share_bytes = shares_bytes[node.node_id] = limit_bytes * count // (count + 1)
+        # The engine caps the default backlog at a quarter of the limit, and any other at half of it.
+        backlog_bytes = limit_bytes - node.capacity_bytes
+        is_default = backlog_bytes == min(_BACKLOG_BYTES_DEFAULT, limit_bytes // 4)
+        backlog_bytes = min(backlog_bytes, share_bytes // (4 if is_default else 2))
+        return attrs.evolve(node, capacity_bytes=share_bytes - backlog_bytes)
 
     shards = (attrs.evolve(shard, nodes=tuple(map(shrink, shard.nodes))) for shard in layout.shards)
-    return attrs.evolve(layout, shards=tuple(shards))
+    return attrs.evolve(layout, shards=tuple(shards)), shares_bytes
 
 
 def _with_port_replica(layout: Layout, replica: PortReplica) -> Layout:

@@ -16,6 +16,7 @@ from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
 from pycluster.cluster.placement.assessment import describe_weaknesses, missing_replicas
 from pycluster.cluster.placement.layout import Layout, Shard
 from pycluster.cluster.placement.messages import PlacementState
+from pycluster.cluster.placement.preview import with_shared_port_replicas
 from pycluster.cluster.placement.steps import MoveSlots
 from pycluster.supervisor.changes.options.host_options import HostOptions
 from pycluster.supervisor.changes.options.placement_options import PlacementOptions
@@ -88,10 +89,32 @@ def test_drain_is_accepted_if_the_data_fits_in_the_shares_of_the_cache(host: str
 
 def test_drain_needs_force_if_the_backlogs_leave_too_little_of_the_smaller_shares() -> None:
     state = cluster_with_a_port(0.4)
-    members = [Mock(node_id=node_id, maxmemory_bytes=2 * GIB) for node_id in state.layout.nodes_by_id]
+    members = [Mock(node_id=node_id, maxmemory_bytes=3 * GIB // 2) for node_id in state.layout.nodes_by_id]
     with_backlogs = attrs.evolve(state, cluster_map=Mock(members=members))
     with pytest.raises(InputError, match="would not fit in the smaller shares of --cache"):
         preview_drain(with_backlogs, ["3"], is_forced=False, shares_cache=True)
+
+
+@pytest.mark.parametrize(
+    ("limit_mib", "capacity_mib", "expected_mib"),
+    [(96, 86, 54), (48, 38, 24), (24, 18, 12), (48, 28, 16)],
+    ids=["default backlog", "newly capped", "already capped", "configured backlog"],
+)
+def test_smaller_share_has_the_backlog_that_the_engine_would_use(
+    limit_mib, capacity_mib, expected_mib
+) -> None:
+    layout = cluster_with_a_port(0).layout
+    shards = (
+        attrs.evolve(
+            each, nodes=tuple(attrs.evolve(it, capacity_bytes=capacity_mib << 20) for it in each.nodes)
+        )
+        for each in layout.shards
+    )
+    layout = attrs.evolve(layout, shards=tuple(shards)).with_leaving_hosts(["3"])
+    smaller = with_shared_port_replicas(layout, dict.fromkeys(layout.nodes_by_id, limit_mib << 20))
+    assert smaller is not None
+    capacities = {node.capacity_bytes for node in smaller.nodes_by_id.values()}
+    assert capacities == {capacity_mib << 20, expected_mib << 20}
 
 
 def test_replicas_on_a_draining_host_are_not_reported_as_missing() -> None:
