@@ -30,9 +30,11 @@ class Backups:
         self.world.timeline.after(BACKUP_MS, self.take)
 
     def restore(self, host: SimulatedHost) -> None:
-        """Restore `host` from the backup, but only if all other hosts are healthy and have been up since it
-        was taken.
+        """Restore `host` from the backup, but only if its bus is still down, and all other hosts are healthy
+        and have been up since the backup was taken.
         """
+        if host.core is not None:
+            return
         others = [other for other in self.world.hosts.values() if other is not host]
         if not all(other.is_healthy and other.started_at < self.taken_at for other in others):
             return
