@@ -1,13 +1,15 @@
 """Steps that stop the whole cluster or simulate a power loss, and then restart it."""
 
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from planned.trial import Node, Trial
 
 from pycluster.chaos.signals import stop_processes
 
 EXIT_TIMEOUT_S = 60
+SAVE_FAILURE = "could not save its data"
 
 
 def down_and_up(trial: Trial) -> None:
@@ -25,13 +27,10 @@ def stop_supervisor(signal_number: signal.Signals) -> Callable[[Trial], None]:
 
     def step(trial: Trial) -> None:
         supervisor = trial.cli.supervisor
-        with trial.writer.paused():
+        with _restart_after(trial):
             assert stop_processes(supervisor, signum=signal_number, timeout_ms=1_000 * EXIT_TIMEOUT_S), (
                 f"the supervisor is still running after {signal_number.name}"
             )
-            if not trial.plan.survives_shutdown:
-                trial.writer.forget()
-            trial.cli.succeed("up", "--detach")
 
     return step
 
@@ -39,11 +38,20 @@ def stop_supervisor(signal_number: signal.Signals) -> Callable[[Trial], None]:
 def terminate_all(trial: Trial) -> None:
     """Send SIGTERM to all processes at once, as a system shutdown does."""
     directory = trial.cli.directory
-    with trial.writer.paused():
+    with _restart_after(trial):
         assert stop_processes(*trial.processes(), signum=signal.SIGTERM, timeout_ms=1_000 * EXIT_TIMEOUT_S), (
             f"processes of {directory.path} are still running after SIGTERM"
         )
-        if not trial.plan.survives_shutdown:
+
+
+@contextmanager
+def _restart_after(trial: Trial) -> Iterator[None]:
+    """Run `up` after a stop by a signal. The data must survive unless the supervisor reports a failure."""
+    log_file = trial.cli.directory.supervisor_log
+    with trial.writer.paused():
+        failures_count = log_file.read_text().count(SAVE_FAILURE)
+        yield
+        if log_file.read_text().count(SAVE_FAILURE) > failures_count or not trial.plan.survives_shutdown:
             trial.writer.forget()
         trial.cli.succeed("up", "--detach")
 
