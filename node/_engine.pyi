@@ -480,8 +480,8 @@ class Engine:
             received: Bytes already read after the reply line.
             data_version: As in :meth:`set_data_version`, if the primary reported one. A full sync carries its
                 own.
-            version_since: The offset at which that version took effect on the primary. Data at a lower offset
-                is older.
+            version_since: The offset at which the primary took over. Below it, the data keeps its
+                replication id and version.
 
         Raises:
             EngineError: this node is not a replica.

@@ -271,8 +271,8 @@ def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations
         return False
     if any(incarnation.node_id == shard.primary_id for incarnation in candidates.reported):
         return False
-    best = candidates.reported[candidates.best(shard)]
-    return best.replication_id == end.replication_id and best.offset < end.offset
+    # Offsets continue across promotions, so this also holds for a replica with the previous replication id.
+    return candidates.reported[candidates.best(shard)].offset < end.offset
 
 
 def _may_have_newest_files(

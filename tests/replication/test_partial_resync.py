@@ -93,6 +93,40 @@ def test_other_servers_use_partial_resync_after_a_promotion(start: StartPeer) ->
     assert other.info["master_replid"] == promoted.info["master_replid"]
 
 
+def test_lagging_replica_keeps_the_old_replication_id_until_the_promotion_offset(
+    start: StartPeer, proxy: TcpProxy
+) -> None:
+    """With the new id and its old data version, it would rank below replicas that have less data."""
+    primary, promoted = start(repl_ping_replica_period="3600"), start()
+    proxy.target_port = primary.port
+    lagging = start(replicaof=f"127.0.0.1 {proxy.port}", appendonly="yes", appendfsync="always")
+    promoted.replicate_from(primary.port)
+    lagging.wait_linked()
+    wait_in_sync(primary, promoted, lagging)
+    wait_until(lambda: not lagging.client.info()["aof_rewrite_in_progress"], "the AOF rewrite to end")
+    proxy.target_port = 0
+    proxy.close_connections()
+    for number in range(100):
+        primary.client.set(f"k{number}", "x" * 1_000)
+    wait_in_sync(primary, promoted)
+    promoted.promote()
+    run_writes(promoted)
+    proxy.cut("reply", 50_000, is_silent=True)
+    proxy.target_port = promoted.port
+    wait_until(lambda: lagging.client.exists("k40") == 1, "the replica to receive some missing writes")
+    assert lagging.info["master_replid"] == primary.info["master_replid"]
+    proxy.close_connections()
+    wait_in_sync(promoted, lagging)
+    for field in ("master_replid", "master_replid2", "second_repl_offset"):
+        assert lagging.info[field] == promoted.info[field]
+    # Its AOF must have the new id too, because the old id does not extend this far.
+    lagging.kill()
+    lagging.restart()
+    lagging.wait_linked()
+    wait_in_sync(promoted, lagging)
+    assert sync_counts(promoted)[0] == 0
+
+
 def test_diverged_primary_gets_a_full_resync_when_demoted(start: StartPeer) -> None:
     primary, promoted = start(), start()
     promoted.replicate_from(primary.port)

@@ -18,6 +18,7 @@ from simulation.data_scenarios import (
     link_flaps,
     new_primary_dies_before_replica_catches_up,
     only_replica_has_no_failover,
+    power_fails_while_replica_catches_up,
     primary_and_acking_replica_die_together,
     primary_restarts_without_in_sync_replica,
     replica_has_full_disk,
@@ -82,6 +83,14 @@ def _ignore_ballot_number(
 
 def _accept_any_ack(self: HostReporter, seq: int) -> None:
     self._acked_seq = max(self._acked_seq, seq)
+
+
+_adopt_history = SimulatedNode.adopt_history
+
+
+def _adopt_id_at_once(process: SimulatedNode, primary: SimulatedNode) -> bool:
+    process.replication_id = primary.replication_id
+    return _adopt_history(process, primary)
 
 
 def _pick_highest_offset(self: candidates.Candidates, _shard: ShardRecord) -> Incarnation:
@@ -166,6 +175,12 @@ DATA_MUTANTS = (
         name="connected replica is assumed to have all data of its primary",
         patches=((SimulatedNode, "promotion_offset", property(lambda _self: 0, lambda *_args: None)),),
         caught_by=new_primary_dies_before_replica_catches_up,
+        seed=1,
+    ),
+    Mutant(
+        name="lagging replica takes the new primary's replication id when it connects",
+        patches=((SimulatedNode, "adopt_history", _adopt_id_at_once),),
+        caught_by=power_fails_while_replica_catches_up,
         seed=1,
     ),
     Mutant(

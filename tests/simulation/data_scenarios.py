@@ -96,6 +96,34 @@ def new_primary_dies_before_replica_catches_up(seed: int) -> None:
     check_healed(world)
 
 
+def power_fails_while_replica_catches_up(seed: int) -> None:
+    """A replica that missed some versions of the shard's entry saves the old primary's writes, which it gets
+    from the new primary. The other nodes' files have a later version, but fewer writes.
+    """
+    world = start_cluster(seed, replicas=2)
+    first, replica, lagging = _first_shard_processes(world, replica_count=2)
+    lagging.flap_interval_ms = 40.0
+    lagging.is_slow = True
+    world.advance(3 * NODE_TIMEOUT_MS)
+    world.save_files(replica)
+    saved_length = len(replica.log)
+    wait(world, lambda: len(replica.log) > saved_length + 1, NODE_TIMEOUT_MS, "the replica saved")
+    world.kill(first.incarnation, restart=False)
+    world.files.pop(first.incarnation.node_id, None)
+    _wait_for_new_primary(world, first)
+    lagging.flap_interval_ms = 0.0
+    wait(world, lambda: lagging.upstream_run_id is not None, NODE_TIMEOUT_MS, "the link recovered")
+    lagging.log = replica.log[: saved_length + 1]
+    world.save_files(lagging)
+    _cut_power(world, list(world.hosts))
+    _restore_power(world)
+    wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
+    require(
+        _current_primary(world, first).log[: len(lagging.log)] == lagging.log,
+        "S5: a node with older files was promoted",
+    )
+
+
 def deleted_keys_stay_deleted(seed: int) -> None:
     """All keys are deleted while a replica is down, and then the power fails."""
     world = start_cluster(seed)

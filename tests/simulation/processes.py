@@ -196,6 +196,17 @@ class SimulatedNode:
         """Whether the cluster map allows writes again to the slots that were paused for a migration."""
         return slot_import is None or slot_import.pause_version > self.slots_pause_version
 
+    def adopt_history(self, primary: "SimulatedNode") -> bool:
+        """Take the primary's replication id and version if the log has reached the primary's promotion.
+
+        Returns whether the replication id has changed.
+        """
+        previous_id = self.replication_id
+        if len(self.log) >= primary.promotion_offset:
+            self.replication_id = primary.replication_id
+            self.data_version = max(self.data_version, primary.data_version)
+        return self.replication_id != previous_id
+
     def handle_shard(self, shard: ShardRecord) -> None:
         """Adopt its shard's entry from the cluster map."""
         if self.shard is not None and shard.entry_version < self.shard.entry_version:

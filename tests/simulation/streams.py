@@ -57,10 +57,8 @@ class ReplicationStreams:
                 or not self._has_synced(process, primary)
             ):
                 return
-            process.upstream_run_id, process.replication_id = (
-                primary.incarnation.run_id,
-                primary.replication_id,
-            )
+            process.upstream_run_id = primary.incarnation.run_id
+            process.adopt_history(primary)
             process.has_foreign_data = False
             process.has_replicated = True
             primary.lag_tracker.add_replica(process)
@@ -73,8 +71,8 @@ class ReplicationStreams:
         lag = len(primary.log) - len(process.log)
         if lag > 0 and not process.is_slow and not process.flap_interval_ms:
             process.log += primary.log[len(process.log) :][: self._world.rng.randrange(lag + 1)]
-        if len(process.log) >= primary.promotion_offset:
-            process.data_version = max(process.data_version, primary.data_version)
+        if process.adopt_history(primary):
+            self._report_state(process)
         if primary.acked.get(process.incarnation.run_id) != len(process.log):
             acknowledge = partial(primary.handle_ack, process.incarnation.run_id, len(process.log))
             self._world.timeline.after(self._world.rng.random() * 2, acknowledge)
@@ -114,6 +112,7 @@ class ReplicationStreams:
         )
         if primary is not None and is_linked and primary.host_id == process.host_id:
             process.log += primary.log[len(process.log) :]
+            process.adopt_history(primary)
 
     def probe(self, process: SimulatedNode, probe_round: int) -> None:
         """Have a node try to connect to the other nodes of its shard, unless it is probing already."""

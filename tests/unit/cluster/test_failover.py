@@ -146,17 +146,18 @@ def test_failover_waits_for_the_loading_primary_if_all_nodes_start_late() -> Non
     assert world.shard().primary == incarnation_of(0, 2)
 
 
-def after_clean_shutdown_in_acknowledged_mode(replica_offset: int) -> HostHarness:
+def after_clean_shutdown_in_acknowledged_mode(replica_offset: int, replica_id: str = "a") -> HostHarness:
     world = served(ack_replicas=1)
     world.report_state(0, replication_id="a", offset=200, data_version=1)
     world.host.nodes.handle_clean_shutdown(incarnation_of(0), CleanShutdown(offset=200, is_persisted=True))
     world.exit_node(0, offset=200, counted=100)
-    report_fenced(world, 1, replica_offset, data_version=1)
+    report_fenced(world, 1, replica_offset, data_version=1, replication_id=replica_id)
     return world
 
 
 def test_acknowledged_failover_waits_for_unconfirmed_writes_that_the_primary_has_saved() -> None:
     assert after_clean_shutdown_in_acknowledged_mode(200).shard().primary == incarnation_of(1)
+    assert after_clean_shutdown_in_acknowledged_mode(199, "previous").shard().primary == incarnation_of(0)
     world = after_clean_shutdown_in_acknowledged_mode(199)
     world.host.nodes.handle_hello(incarnation_of(0, 2), 1, "", 7000, unix_ms=0)
     world.settle()

@@ -196,6 +196,16 @@ impl Reactor {
                 return self.schedule_early_tick().map_err(|_| ConnectionClosed);
             }
         }
+        if let Some(upstream) = &core.server.replication.upstream
+            && let Some(offset) = upstream.pending_promotion_offset()
+        {
+            let unlogged_bytes = upstream.executed_bytes.len() + client.input.len();
+            let missing_bytes = offset.saturating_sub(core.server.stream.log.end() + unlogged_bytes as u64);
+            let inherited;
+            (inherited, bytes) = bytes.split_at(bytes.len().min(missing_bytes as usize));
+            self.apply_replication_stream(core, client, inherited)?;
+            core.adopt_primary_history(&client.session);
+        }
         self.apply_replication_stream(core, client, bytes)?;
         core.record_indexing();
         let upstream = core.server.replication.upstream.as_mut();

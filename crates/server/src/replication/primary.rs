@@ -97,6 +97,16 @@ impl Replication {
         stale.into_iter().for_each(|key| close_replica(clients, key));
     }
 
+    /// Closes the connections that have received this node's data version and have yet to send PSYNC.
+    pub(crate) fn close_handshakes(clients: &mut Clients) {
+        let has_version = |client: &&Client| {
+            !client.session.flags.contains(SessionFlags::REPLICA)
+                && client.session.replica.as_ref().is_some_and(|link| !link.run_id.is_empty())
+        };
+        let keys: Vec<_> = clients.others().filter(has_version).map(|client| client.key).collect();
+        keys.into_iter().for_each(|key| clients.kill(key));
+    }
+
     /// Unregisters a replica whose connection is closing.
     pub fn remove_replica(&mut self, session: &Session, now_us: u64) {
         if session.flags.contains(SessionFlags::REPLICA) {

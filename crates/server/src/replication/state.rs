@@ -3,7 +3,6 @@
 use super::backoff::FullSyncBackoff;
 use super::change_offsets::ChangeOffsets;
 use super::comparisons::Comparisons;
-use super::data_version::DataVersion;
 use super::history::History;
 use super::in_sync_replicas::InSyncReplicas;
 use super::primary::ReconnectHold;
@@ -17,8 +16,8 @@ use crate::clients::ClientKey;
 #[derive(Debug)]
 pub struct Replication {
     pub history: History,
-    /// The version of the shard's cluster map entry that the data belongs to.
-    pub version: DataVersion,
+    /// The newest version of the shard's cluster map entry in which this data was the primary's. 0 if unknown.
+    pub version: u64,
     /// The shard that `version` refers to. Empty if unknown or on a standalone node.
     pub(crate) data_shard: String,
     /// On a primary that keeps no stream: the value of the change counter when the primary stopped keeping
@@ -93,7 +92,7 @@ impl Replication {
     pub fn new(history: History) -> Self {
         Self {
             history,
-            version: DataVersion::default(),
+            version: 0,
             data_shard: String::new(),
             streamless_since_changes: Some(0),
             is_from_files: false,

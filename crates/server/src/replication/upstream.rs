@@ -29,6 +29,18 @@ impl LinkState {
     }
 }
 
+/// The position at which a replica's primary took over.
+///
+/// Below `offset`, the stream consists of the previous primary's writes. A replica therefore keeps its
+/// replication id and version until it gets there, and remains comparable with that primary's other replicas.
+#[derive(Debug)]
+pub(crate) struct Promotion {
+    pub offset: u64,
+    pub replication_id: String,
+    /// The primary's data version, if it is known.
+    pub version: Option<u64>,
+}
+
 /// A replica's primary, and the link to it.
 #[derive(Debug)]
 pub struct Upstream {
@@ -47,6 +59,8 @@ pub struct Upstream {
     pub is_indexing: bool,
     /// Executed commands that are not in the log yet. A transaction is appended only when it is complete.
     pub executed_bytes: Vec<u8>,
+    /// The primary's promotion, if the data has not reached it since the last partial resync.
+    pub(crate) promotion: Option<Promotion>,
     /// The full sync in progress.
     pub sync: Option<Box<FullSync>>,
     /// The stream that arrived together with the end of a snapshot which is still being written or loaded.
@@ -70,11 +84,17 @@ impl Upstream {
             ack_requested: false,
             is_indexing: false,
             executed_bytes: Vec::new(),
+            promotion: None,
             sync: None,
             unapplied_bytes: Vec::new(),
             sync_file_error: None,
             close_reason: None,
         }
+    }
+
+    /// Returns the offset at which the primary took over, if the data has not reached it yet.
+    pub fn pending_promotion_offset(&self) -> Option<u64> {
+        self.promotion.as_ref().map(|promotion| promotion.offset)
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) fn replconf(call: &mut Call<'_>) -> CommandResult {
             b"pycluster-run" => {
                 let link = replica_link(call);
                 (link.run_id, link.supports_records) = (value.to_vec(), true);
-                let version = call.server.replication.version.version_at(call.server.stream.log.end());
+                let version = call.server.replication.version;
                 answer = Some(format!("OK {} {version}", call.server.identity.run_id));
             }
             b"pycluster-since" => {

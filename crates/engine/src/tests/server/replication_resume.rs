@@ -1,8 +1,10 @@
 //! Tests of `server::replication::resume` on a running node.
 
 use pycluster_commands::testing::Node;
-use pycluster_server::replication::History;
+use pycluster_server::replication::{Handshake, History};
 use pycluster_store::rdb::write::ReplicationInfo;
+
+use crate::testing::TestServer;
 
 fn sample_position(db: Option<usize>) -> ReplicationInfo {
     ReplicationInfo { db, version: 7, ..ReplicationInfo::from_id_and_offset("a".repeat(40), 1_000) }
@@ -33,6 +35,41 @@ fn restarted_replica_resumes_from_its_loaded_position() {
     assert_eq!(server.replication.history, History::new("a".repeat(40)));
     assert_eq!((server.stream.log.end(), server.replication.upstream_db), (1_000, 3));
     assert_eq!(server.replication_info(&node.core.keyspace), sample_position(Some(3)));
+}
+
+#[test]
+fn replica_adopts_the_primarys_history_exactly_at_the_promotion_offset() {
+    let (inherited, own) = ("MULTI\r\nINCR n\r\nEXEC\r\nSELECT 3\r\n", "INCR n\r\n");
+    let stream = [inherited, own].concat();
+    let since = 1_000 + inherited.len() as u64;
+    for split in 0..stream.len() {
+        let mut host = TestServer::standalone();
+        host.core.set_primary("", 0);
+        host.core.restore_replication_history(sample_position(Some(0)), b"");
+        let (replication_id, data_version, version_since) = ("b".repeat(40), Some(8), Some(since));
+        let handshake = Handshake { replication_id, offset: 0, full: false, data_version, version_since };
+        let mut primary = host.attach_primary(handshake, &stream.as_bytes()[..split]);
+        host.core.set_data_version(9, "");
+        let position = host.core.server.replication_info(&host.core.keyspace);
+        let (id, version) = if split < inherited.len() { ("a", 7) } else { ("b", 9) };
+        assert_eq!((position.id, position.version), (id.repeat(40), version), "{split}");
+        primary.send_bytes(&stream.as_bytes()[split..]);
+        host.run_until_idle();
+        let position = host.core.server.replication_info(&host.core.keyspace);
+        assert_eq!((position.id, position.version, position.db), ("b".repeat(40), 9, Some(3)), "{split}");
+        assert_eq!(host.core.server.replication.history.start_offset(), since, "{split}");
+    }
+}
+
+#[test]
+fn promotion_closes_a_handshake_that_has_received_the_previous_version() {
+    let mut host = TestServer::standalone();
+    host.core.set_primary("", 0);
+    let (mut replica, mut other) = (host.connect(), host.connect());
+    host.run(&mut replica, "REPLCONF pycluster-run abc");
+    host.core.become_primary();
+    assert_eq!(host.run(&mut other, "PING"), "+PONG\r\n");
+    assert_eq!(host.core.server.clients.len(), 1);
 }
 
 #[test]

@@ -10,7 +10,8 @@
 use pycluster_store::keyspace::Keyspace;
 use pycluster_store::rdb::write::ReplicationInfo;
 
-use crate::replication::{DataVersion, Log};
+use crate::clients::Session;
+use crate::replication::Log;
 use crate::server::{Core, Server};
 
 impl Server {
@@ -22,10 +23,7 @@ impl Server {
             db: replication.upstream.as_ref().map(|_| self.replication.stream_db(&self.clients)),
             // A standalone node has no cluster map. It counts its starts as versions, so that its newest file
             // can be identified.
-            version: replication
-                .version
-                .version_at(self.stream.log.end())
-                .max(u64::from(!self.ownership.is_member)),
+            version: replication.version.max(u64::from(!self.ownership.is_member)),
             shard: replication.data_shard.clone(),
             id: replication.history.id.clone(),
             offset: self.position_offset(keyspace) as i64,
@@ -73,14 +71,36 @@ impl Server {
 }
 
 impl Core {
+    /// Adopts the primary's replication id and version once the data has reached the primary's promotion.
+    ///
+    /// `link` is the primary's session. The caller must apply no later command first, because the AOF would
+    /// record it under the previous id.
+    pub fn adopt_primary_history(&mut self, link: &Session) {
+        let Self { keyspace, server, .. } = self;
+        let end = server.stream.log.end();
+        let Some(upstream) = &mut server.replication.upstream else { return };
+        let Some(promotion) = upstream.promotion.take_if(|promotion| end >= promotion.offset) else { return };
+        let replication = &mut server.replication;
+        let is_new_id =
+            !promotion.replication_id.is_empty() && promotion.replication_id != replication.history.id;
+        if is_new_id {
+            replication.history.shift_replication_id(promotion.replication_id, end);
+            replication.close_replicas(&mut server.clients);
+        }
+        let version = promotion.version.unwrap_or(replication.version);
+        if is_new_id || version != replication.version {
+            (replication.version, replication.upstream_db) = (version, link.db);
+            server.on_position_changed(keyspace);
+        }
+    }
+
     /// Records that this node's data is the primary's data in this version of the shard's cluster map entry.
     pub fn set_data_version(&mut self, version: u64, shard: &str) {
         let replication = &mut self.server.replication;
         let previous = replication.version;
-        if replication.is_replica() {
-            replication.version.update(version);
-        } else {
-            replication.version = DataVersion::new(version);
+        match replication.upstream.as_mut().and_then(|upstream| upstream.promotion.as_mut()) {
+            Some(promotion) => promotion.version = Some(version),
+            None => replication.version = version,
         }
         if (previous, replication.data_shard.as_str()) != (replication.version, shard) {
             shard.clone_into(&mut replication.data_shard);

@@ -2,7 +2,7 @@
 
 use pycluster_store::rdb::write::ReplicationInfo;
 
-use crate::replication::{DataVersion, History, Log, new_replication_id};
+use crate::replication::{History, Log, new_replication_id};
 use crate::server::Core;
 
 /// The tail is appended in chunks of this size, because the log only frees whole blocks.
@@ -30,7 +30,7 @@ impl Core {
         replication.needs_full_sync |= replication.is_replica() && !position.is_exact;
         replication.history = History::new(position.id);
         let increments_version = !server.ownership.is_member && !replication.is_replica();
-        replication.version = DataVersion::new(position.version + u64::from(increments_version));
+        replication.version = position.version + u64::from(increments_version);
         replication.data_shard = position.shard;
         replication.streamless_since_changes =
             replication.streamless_since_changes.map(|_| keyspace.stats.dirty);

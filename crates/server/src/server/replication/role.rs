@@ -8,7 +8,7 @@ use crate::acl::superuser;
 use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
 use crate::replication::{
-    DataVersion, FullSync, Handshake, History, INDEXING_OPTION, LinkState, SyncCapacity, Upstream,
+    FullSync, Handshake, History, INDEXING_OPTION, LinkState, Promotion, Replication, SyncCapacity, Upstream,
     new_replication_id, write_command,
 };
 use crate::server::{Core, Server};
@@ -108,15 +108,6 @@ impl Core {
             }
             if is_new_id {
                 server.drop_promotion_record();
-                server.replication.history.shift_replication_id(replication_id, server.stream.log.end());
-                server.replication.close_replicas(&mut server.clients);
-            }
-            let (previous_version, end) = (server.replication.version, server.stream.log.end());
-            if let Some(version) = data_version {
-                server.replication.version.adopt_primary_version(version, version_since.unwrap_or(0), end);
-            }
-            if is_new_id || previous_version != server.replication.version {
-                server.on_position_changed(&mut self.keyspace);
             }
         }
         let now_us = server.now.monotonic_us;
@@ -128,7 +119,11 @@ impl Core {
             upstream.executed_bytes.clear();
             upstream.unapplied_bytes.clear();
             upstream.sync = sync.map(Box::new);
+            let offset = version_since.unwrap_or(0);
+            upstream.promotion =
+                (!full).then_some(Promotion { offset, replication_id, version: data_version });
         }
+        self.adopt_primary_history(session);
     }
 }
 
@@ -149,9 +144,9 @@ impl Server {
             self.replication.history.second = None;
         }
         keyspace.forget_local_expiries();
-        self.replication.version = DataVersion::new(self.replication.version.version_at(end));
-        // Disconnect the replicas, so that they learn the new id in a partial resync.
+        // Disconnect the replicas, so that they learn the new id and its start offset in a partial resync.
         self.replication.close_replicas(&mut self.clients);
+        Replication::close_handshakes(&mut self.clients);
         self.replication.no_replicas_since_us = self.now.monotonic_us;
         self.mark_loaded_data_unconfirmed();
         keyspace.expiry_mode = self.expiry_mode();

@@ -15,8 +15,7 @@ use pycluster_system::log_lines;
 use crate::clients::Session;
 use crate::persistence::snapshot::Purpose;
 use crate::replication::{
-    DataVersion, FullSync, History, LinkState, Log, ReplicationEvent, SyncFile, free_in_background,
-    loaded_position,
+    FullSync, History, LinkState, Log, ReplicationEvent, SyncFile, free_in_background, loaded_position,
 };
 use crate::server::snapshots::cancel_snapshot;
 use crate::server::{Core, Job, LoadError, LoadErrorCause, Progress};
@@ -62,7 +61,7 @@ impl Core {
         let (version, shard) =
             loaded_position(sync.loader()).map(|at| (at.version, at.shard)).unwrap_or_default();
         server.replication.history = History::new(sync.replication_id.clone());
-        (server.replication.version, server.replication.data_shard) = (DataVersion::new(version), shard);
+        (server.replication.version, server.replication.data_shard) = (version, shard);
         server.replication.notified_offset = sync.offset;
         server.replication.needs_full_sync = false;
         server.stream.log = Log::starting_at(sync.offset);

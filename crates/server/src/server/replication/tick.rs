@@ -12,9 +12,6 @@ impl Core {
         let now_us = now.monotonic_us;
         replication.update_progress(clients, &stream.log, config.hz, now_us);
         monitoring.heartbeat.set_up_to_date_offset(replication.progress.required_offset());
-        if replication.version.advance(stream.log.end()) {
-            self.server.on_position_changed(&mut self.keyspace);
-        }
         if now_us.saturating_sub(self.server.replication.last_second_tick_us) < SECOND_US {
             return;
         }
