@@ -152,6 +152,28 @@ def test_aof_restores_the_replication_position_after_a_crash(start: StartPeer, p
     assert sync_counts(primary) == (0, 2)
 
 
+@each_persistence
+def test_crashed_primary_resumes_as_a_replica_in_the_selected_database(
+    start: StartPeer, options: dict[str, str]
+) -> None:
+    # A heartbeat or a GETACK just before the crash would reach the AOF but not the replica.
+    primary, promoted = start(repl_ping_replica_period="3600", **options), start()
+    promoted.replicate_from(primary.port)
+    primary.command("SELECT", 5)
+    primary.client.set("before", "the snapshot")
+    primary.client.save()
+    primary.client.set("after", "the snapshot")
+    wait_acknowledged(primary, 1)
+    kill_once_written(primary)
+    promoted.promote()
+    primary.options["replicaof"] = f"127.0.0.1 {promoted.port}"
+    primary.restart()
+    primary.wait_linked()
+    wait_in_sync(promoted, primary)
+    assert list(primary.client.info("keyspace")) == ["db5"]
+    assert sync_counts(promoted) == (0, 1)
+
+
 def test_aof_extended_by_another_server_forces_a_full_resync(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(appendonly="yes"), start()
     proxy.target_port = primary.port

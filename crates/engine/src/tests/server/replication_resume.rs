@@ -38,6 +38,16 @@ fn restarted_replica_resumes_from_its_loaded_position() {
 }
 
 #[test]
+fn replica_needs_a_full_sync_if_its_file_lacks_the_streams_database() {
+    for db in [None, Some(0)] {
+        let mut node = Node::standalone();
+        node.core.set_primary("", 0);
+        node.core.restore_replication_history(sample_position(db), b"");
+        assert_eq!(node.core.server.replication.needs_full_sync, db.is_none());
+    }
+}
+
+#[test]
 fn replica_adopts_the_primarys_history_exactly_at_the_promotion_offset() {
     let (inherited, own) = ("MULTI\r\nINCR n\r\nEXEC\r\nSELECT 3\r\n", "INCR n\r\n");
     let stream = [inherited, own].concat();

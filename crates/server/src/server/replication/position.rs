@@ -19,8 +19,9 @@ impl Server {
     pub fn replication_info(&self, keyspace: &Keyspace) -> ReplicationInfo {
         let replication = &self.replication;
         ReplicationInfo {
-            // Only a replica needs this, because a primary emits SELECT for every new reader.
-            db: replication.upstream.as_ref().map(|_| self.replication.stream_db(&self.clients)),
+            // A primary needs this too, because it may restart as a replica. Any database will do if the stream
+            // continues with SELECT.
+            db: Some(self.stream_db().unwrap_or(0)),
             // A standalone node has no cluster map. It counts its starts as versions, so that its newest file
             // can be identified.
             version: replication.version.max(u64::from(!self.ownership.is_member)),

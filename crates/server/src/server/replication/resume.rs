@@ -27,7 +27,9 @@ impl Core {
         let replication = &mut server.replication;
         replication.notified_offset = server.stream.log.end();
         replication.progress.reset();
-        replication.needs_full_sync |= replication.is_replica() && !position.is_exact;
+        // Primaries before 0.9.0 did not record the database in which the stream continues.
+        let is_db_unknown = position.is_resumable && position.db.is_none() && keyspace.database_count() > 1;
+        replication.needs_full_sync |= replication.is_replica() && (!position.is_exact || is_db_unknown);
         replication.history = History::new(position.id);
         let increments_version = !server.ownership.is_member && !replication.is_replica();
         replication.version = position.version + u64::from(increments_version);

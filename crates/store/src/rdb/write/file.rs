@@ -32,7 +32,7 @@ pub struct FileInfo {
 /// of the shard's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationInfo {
-    /// The stream's currently selected database, if any.
+    /// The stream's currently selected database, if it is known.
     pub db: Option<usize>,
     /// The latest version of the shard's cluster map entry under which this data matched the primary's, or 0
     /// if unknown. For a standalone node, the number of times that it has started from its data.
