@@ -6,6 +6,7 @@ from pathlib import Path
 from pycluster.supervisor.configuration.cgroups import oom_kill_count
 from pycluster.supervisor.processes.log_tail import last_log_message
 from pycluster.supervisor.processes.process import describe_exit_status
+from pycluster.supervisor.processes.shutdown.nodes import is_disk_full
 
 CRASH_LOOP_THRESHOLD = 3
 """This many consecutive crashes without a stable period count as a crash loop."""
@@ -30,4 +31,7 @@ class CrashDiagnoser:
             return "probably killed by the OOM killer: it has killed a process of the same cgroup"
         if failures < CRASH_LOOP_THRESHOLD:
             return ""
+        if is_disk_full(log.parent):
+            # The last message in the log is incomplete or unrelated.
+            return f"crashing repeatedly: no space left in {log.parent}"
         return f"crashing repeatedly: {last_log_message(log) or describe_exit_status(exit_status)} ({log})"

@@ -216,6 +216,9 @@ class StartupMonitor:
         problem = next((each.problem for each in not_serving if each.problem), None)
         if problem is not None:
             return StartError(f"cannot start processes: {problem} (see {self._directory.supervisor_log})")
+        if self._crash_looping.is_set():
+            # The other nodes only wait for these.
+            not_serving = [each for each in not_serving if each.restarts] or not_serving
         timeout_s = start_timeout_s(len(self._tree.nodes))
         verbs = (
             ("keeps crashing", "is not serving")
@@ -256,7 +259,8 @@ class StartupMonitor:
 
     def _failure_detail(self, not_serving: Sequence[Child]) -> str:
         # A process that cannot write to disk cannot have logged its error.
-        if problem := disk_problem(self._directory.path):
+        folders = (self._directory.path, *(self._log_path(each).parent for each in not_serving))
+        if problem := next(filter(None, map(disk_problem, filter(Path.exists, folders))), ""):
             return f": {problem}"
         for each in not_serving:
             path = self._log_path(each)

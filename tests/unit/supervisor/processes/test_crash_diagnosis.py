@@ -16,6 +16,12 @@ def test_crash_loop_is_reported_with_last_log_message(tmp_path: Path) -> None:
     assert "SIGSEGV" in diagnoser.diagnose(-11, 3, tmp_path / "none")
 
 
+def test_crash_loop_on_a_full_disk_names_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pycluster.supervisor.processes.shutdown.nodes.DISK_FREE_BYTES_MIN", 1 << 62)
+    diagnosis = CrashDiagnoser().diagnose(1, 3, tmp_path / "node.log")
+    assert diagnosis == f"crashing repeatedly: no space left in {tmp_path}"
+
+
 @pytest.mark.parametrize("name", ["memory.events", "memory.oom_control"])
 def test_oom_killer_is_suspected_only_after_a_kill_in_the_same_cgroup(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
