@@ -4,7 +4,7 @@ A node also reports this position to the bus. The file covers the case that the 
 before the failover. The next bus would otherwise assume a crash, and could promote a lagging replica.
 
 After a full stop, the nodes are compared by their files instead. The position is then saved under another
-name, and is used only to record in the history whether the next start lost writes.
+name. It is used if the node fails to start, and to record in the history whether the start lost writes.
 """
 
 import json

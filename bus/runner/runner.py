@@ -171,6 +171,9 @@ class HostRunner:
             self.host.nodes.restore_final_position(end)
         for incarnation, watched in self._processes.items():
             if incarnation.node_id == node_id and watched.has_exited():
+                # If the node fails to start after a full stop, a replica with all its data may replace it.
+                if (end := load_final_position(self.directory, node_id, is_full_stop=True)) is not None:
+                    self.host.nodes.restore_final_position(end)
                 self.history.handle_exit(incarnation, watched)
                 end = watched.final_offsets(incarnation)
                 self.host.nodes.handle_exited(incarnation, end, unix_ms=clock.unix_ms())

@@ -180,7 +180,7 @@ class Failover:
         if not awaited and (suspects := persistence.suspects(shard, candidates.reported)):
             return _discard_leftovers(suspects, members, directives)
         holders = _absent_holders(shard, members, candidates, incarnations, persistence)
-        if _may_have_newest_files(shard, members, candidates, incarnations):
+        if _may_have_newest_files(shard, members, candidates):
             holders.add(shard.primary_id)
         awaited += (_AwaitedNode(each) for each in holders if each not in lost_nodes)
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
@@ -276,21 +276,17 @@ def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations
 
 
 def _may_have_newest_files(
-    shard: ShardRecord,
-    members: Sequence[MemberRecord],
-    candidates: Candidates,
-    incarnations: IncarnationTable,
+    shard: ShardRecord, members: Sequence[MemberRecord], candidates: Candidates
 ) -> bool:
-    """Whether the old primary's host is unreachable, and the candidates have only their files.
+    """Whether the old primary has not loaded its files, and the candidates have only their own files.
 
     Those files can be of any age, and a full sync from their node would overwrite the primary's files.
     """
     states = candidates.reported.values()
     return (
         shard.holds_data
-        and any(
-            each.node_id == shard.primary_id and incarnations.is_host_down(each.host_id) for each in members
-        )
+        and any(each.node_id == shard.primary_id for each in members)
+        and not any(each.node_id == shard.primary_id for each in candidates.reported)
         # Only the incarnations that replicated from the old primary are fenced.
         and not any(data.fence_version == shard.entry_version for data in states)
         and any(data.written_unix_ms is not None and not data.is_memory_only for data in states)

@@ -105,6 +105,8 @@ class Shutdown:
         self._turns = turns
         self._abortable_waits: set[trio.CancelScope] = set()
         self._is_saving = self._has_dump = False
+        self._paused_offset: int | None = None
+        """Where this attempt paused writes. Later bytes of the stream only request acknowledgements."""
         self.was_refused = False
         """Whether the shutdown was cancelled because the save failed."""
         self.has_saved = True
@@ -120,6 +122,7 @@ class Shutdown:
             request = attrs.evolve(request, save=False, now=True)
         promotions = 0
         while not self.may_exit.is_set():
+            self._paused_offset = None
             handoff = await self._hand_off(request, may_switch_over=promotions < PROMOTIONS_MAX)
             if handoff is _HandoffResult.ABORTED:
                 return False
@@ -205,7 +208,7 @@ class Shutdown:
     async def _wait_for_replicas(self) -> bool:
         """Wait up to ``shutdown-timeout`` for the replicas to catch up. Return False if aborted."""
         timeout_s = int(self._setting("shutdown-timeout"))
-        offset = self._engine.pause_writes("shutdown", ends_in_ms=timeout_s * 1_000)
+        offset = self._paused_offset = self._engine.pause_writes("shutdown", ends_in_ms=timeout_s * 1_000)
         is_replicated = partial(self._engine.is_replicated, offset)
         if is_replicated() or not timeout_s:
             return True
@@ -301,6 +304,9 @@ class Shutdown:
     async def _report_exit_to_cluster(self) -> None:
         if self._cluster is not None:
             offset = int(self._engine.replication()["place"][2])
+            if self.has_saved and self._paused_offset is not None:
+                # In a full stop, a replica with all writes may save before it receives such a request.
+                offset = self._paused_offset
             await self._cluster.leave(
                 offset=offset, is_persisted=self._has_dump or self._has_append_only_file
             )

@@ -101,6 +101,17 @@ def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() ->
     assert world.shard().primary == incarnation_of(1)
 
 
+def test_replica_with_only_its_files_waits_for_a_primary_that_does_not_start() -> None:
+    world = served()
+    world.exit_node(1, offset=200, counted=0)
+    world.exit_node(0, offset=200, counted=150)
+    world.start(1, run=2, replication_id="a", offset=100, data_version=1, keys_count=1, written_unix_ms=1)
+    world.advance(LONG_MS)
+    assert world.host.shard_wait_reasons[world.shard().shard_id] == "node-0 to start"
+    world.start(0, run=2, replication_id="b")
+    assert world.shard().primary == incarnation_of(1, 2)
+
+
 def test_failover_waits_for_a_cleanly_stopped_primary_if_replicas_lag() -> None:
     for offset, expected_primary in ((199, incarnation_of(0)), (200, incarnation_of(1))):
         world = served()

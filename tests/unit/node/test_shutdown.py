@@ -104,6 +104,18 @@ def test_primary_without_a_replica_saves_a_restart_file_even_without_save_points
     )
 
 
+@pytest.mark.parametrize(("is_full", "notice"), [(False, (42, True)), (True, (79, False))])
+def test_final_offset_of_a_full_stop_excludes_the_last_acknowledgement_request(is_full, notice) -> None:
+    class Primary(FakeEngine):
+        def replication(self) -> dict[str, Any]:
+            return {**super().replication(), "place": (1, "a" * 40, 79), "replicas": [{}]}
+
+    engine = Primary(settings={"save": "3600 1"}, is_full=is_full)
+    cluster = FakeCluster(engine, is_cluster_stopping=True)
+    assert shut_down(engine, cluster, ShutdownRequest(force=True))
+    assert cluster.exit_notices == [notice]
+
+
 async def test_stalled_save_is_not_checked_after_every_iteration(autojump_clock: MockClock) -> None:
     """Each such check would cause another iteration, which is a busy loop."""
     engine, turns = FakeEngine(is_saving=True), TurnNotifier()
