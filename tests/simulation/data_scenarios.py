@@ -102,20 +102,22 @@ def power_fails_while_replica_catches_up(seed: int) -> None:
     """
     world = start_cluster(seed, replicas=2)
     first, replica, lagging = _first_shard_processes(world, replica_count=2)
-    lagging.flap_interval_ms = 40.0
-    lagging.is_slow = True
-    world.advance(3 * NODE_TIMEOUT_MS)
-    world.save_files(replica)
-    saved_length = len(replica.log)
-    wait(world, lambda: len(replica.log) > saved_length + 1, NODE_TIMEOUT_MS, "the replica saved")
-    world.kill(first.incarnation, restart=False)
-    world.files.pop(first.incarnation.node_id, None)
-    _wait_for_new_primary(world, first)
-    lagging.flap_interval_ms = 0.0
-    wait(world, lambda: lagging.upstream_run_id is not None, NODE_TIMEOUT_MS, "the link recovered")
-    lagging.log = replica.log[: saved_length + 1]
     world.save_files(lagging)
+    world.kill(lagging.incarnation, restart=False)
+    world.advance(2 * NODE_TIMEOUT_MS)
+    world.save_files(replica)
+    snapshot = world.files[replica.incarnation.node_id]
+    wait(world, lambda: len(replica.log) > len(snapshot.log) + 1, NODE_TIMEOUT_MS, "the replica saved")
+    world.kill(first.incarnation, restart=False)
+    _wait_for_new_primary(world, first)
+    lagging = world.start_node(lagging.incarnation.node_id)
+    lagging.is_slow = True
+    wait(world, lambda: lagging.upstream_run_id is not None, NODE_TIMEOUT_MS, "the replica restarted")
+    lagging.log = replica.log[: len(snapshot.log) + 1]
     _cut_power(world, list(world.hosts))
+    world.save_files(lagging)
+    world.files[replica.incarnation.node_id] = snapshot
+    world.files.pop(first.incarnation.node_id, None)
     _restore_power(world)
     wait(world, lambda: is_served(world), 4 * NODE_TIMEOUT_MS, "power was restored")
     require(

@@ -109,13 +109,26 @@ def primary_restarts_empty(seed: int) -> None:
 
 
 def primary_dies_while_loading(seed: int) -> None:
-    """All nodes of a shard die, as in a power failure, and the primary crash-loops on its damaged files."""
+    """The primary dies with its bus and crash-loops on its damaged files. A replica that kept running
+    replaces it, but one that restarted from files of unknown age must wait.
+    """
+    require(
+        _is_crash_looping_primary_replaced(seed, restarts_replica=False),
+        "L1: an up-to-date replica keeps waiting for a crash-looping primary",
+    )
+    require(
+        not _is_crash_looping_primary_replaced(seed, restarts_replica=True),
+        "S5: a replica's files replaced those of the primary without a comparison",
+    )
+
+
+def _is_crash_looping_primary_replaced(seed: int, *, restarts_replica: bool) -> bool:
     world = start_cluster(seed)
     shard_id = world.cluster_map.shards[0].shard_id
     primary = primary_of(world, shard_id)
     host = world.hosts[primary.host_id]
     host.core = None
-    for process in world.processes_of(shard_id):
+    for process in world.processes_of(shard_id) if restarts_replica else [primary]:
         world.save_files(process)
         world.kill(process.incarnation, restart=process is not primary)
     # The primary's exit went unobserved, because its bus was down.
@@ -129,10 +142,7 @@ def primary_dies_while_loading(seed: int) -> None:
         world.advance(20)
         host.handle_exit(incarnation)
         world.advance(180)
-    require(
-        world.primary(shard_id) is not None,
-        "L1: an up-to-date replica keeps waiting for a crash-looping primary",
-    )
+    return world.primary(shard_id) is not None
 
 
 def late_acknowledgement(seed: int) -> None:
