@@ -5,7 +5,7 @@ from collections.abc import Collection
 from simulation.slot_writers import InvariantViolationError
 from simulation.world import World
 
-from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord
 from pycluster.cluster.map.placement_changes import is_placement_pending
 from pycluster.cluster.placement.layout import Redundancy
 from pycluster.cluster.placement.preview import preview_plan
@@ -23,6 +23,7 @@ class RedundancyCheck:
         self._world = world
         self._checked = world.invariants.newest
         self._has_copy: set[tuple[NodeId, ShardId]] = set()
+        self._zones_by_drain: dict[HostId, int] = {}
 
     def check(self) -> None:
         """Check the versions that were committed since the last call."""
@@ -44,12 +45,20 @@ class RedundancyCheck:
         staying = [each for each in before.members if each.host_id not in before.draining_hosts]
         copies = 1 + min(before.placement.replicas, after.placement.replicas)
         required = _redundancy(before, staying).capped(Redundancy(copies, copies, copies))
+        # A zone that joins during a drain may have too few nodes to replace every leaving copy.
+        self._zones_by_drain = {
+            host_id: min(self._zones_by_drain.get(host_id, required.zones), required.zones)
+            for host_id in before.draining_hosts
+        }
         for shard in after.shards:
             if (known := before.shards_by_id.get(shard.shard_id)) is None or not shard.holds_data:
                 continue
             remaining = _redundancy(after, self._copies(after, shard.shard_id))
-            if {*before.members_by_shard[shard.shard_id]} - {*after.members_by_shard[shard.shard_id]}:
-                floor = _redundancy(before, self._reliable_members(before, shard.shard_id)).capped(required)
+            members = after.members_by_shard[shard.shard_id]
+            for left in set(before.members_by_shard[shard.shard_id]).difference(members):
+                zones = self._zones_by_drain.get(left.host_id, required.zones)
+                floor = _redundancy(before, self._reliable_members(before, shard.shard_id))
+                floor = floor.capped(required._replace(zones=zones))
                 if not remaining.covers(floor):
                     raise InvariantViolationError(
                         f"S13: version {after.version} leaves a shard with {remaining} instead of {floor}"
