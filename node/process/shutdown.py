@@ -305,7 +305,8 @@ class Shutdown:
         if self._cluster is not None:
             offset = int(self._engine.replication()["place"][2])
             if self.has_saved and self._paused_offset is not None:
-                # In a full stop, a replica with all writes may save before it receives such a request.
+                # After the pause, the stream contains only `REPLCONF GETACK`. In a full stop, a replica with
+                # all writes may save before it receives that command, and must not count as lagging.
                 offset = self._paused_offset
             await self._cluster.leave(
                 offset=offset, is_persisted=self._has_dump or self._has_append_only_file

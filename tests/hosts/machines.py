@@ -153,10 +153,11 @@ class Host(chaos_hosts.Host):
         return None if value is None else str(value)
 
     def _try_nodes(self, request: Callable[[Any], Any], *, is_local: bool = False) -> tuple[Any, str]:
-        errors = []
-        for index in range(len(self.cli.config.nodes)):
+        """Try the nodes of one keyspace: the sharded one, or a port's if the host has no sharded node."""
+        config, errors = self.cli.config, []
+        for plan in config.sharded_nodes or config.nodes:
             try:
-                with self.connect(PORT + index, is_local=is_local) as node:
+                with self.connect(plan.port, is_local=is_local) as node:
                     return request(node), ""
             except (redis.ResponseError, redis.ConnectionError) as exc:
                 # The key belongs to another node, or this node is restarting.

@@ -62,7 +62,7 @@ def test_removed_host_serves_no_stale_data_to_connected_clients(lan: Lan, hosts:
     first.up("--nodes", "1", "--replicas", "0", "--plain-port", "6379")
     second.join(first)
     wait_for_replicas(first, 1)
-    wait_until(lambda: first.set("key", "stale") == "" and first.node().exists("key"), "the sharded key")
+    first.set_once_writable("key", "stale")
     sharded, standalone = second.node(0), second.node(1)
     wait_until(lambda: sharded.keys() == ["key"], "the replication of the key")
     with lan.isolate(second.machine):
