@@ -12,7 +12,7 @@ import trio
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
-from pycluster.cluster.messages.failures import Failure, classify_failure
+from pycluster.cluster.messages.failures import NO_COORDINATOR_FAILURES, Failure, classify_failure
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
@@ -50,6 +50,9 @@ ATTEMPT_INTERVAL_S = 0.1
 """Retry limits for a change that loses the race against a concurrent change and has to be recomputed."""
 REPLY_TIMEOUT_S = 10.0
 """Timeout for this host's bus, which uses a shorter timeout for other hosts."""
+ELECTION_WAIT_S = 10.0
+"""How long an interrupted change is sent again, while the coordinator restarts or is being replaced."""
+_INTERRUPTIONS = (Failure.COORDINATOR_CHANGED, Failure.COORDINATOR_CLOSED, Failure.COORDINATOR_UNREACHABLE)
 
 FAILURE_GRACE_S = 3.0
 """How long a host's failure to apply a fact may be temporary: a port's shard is added after the commit."""
@@ -111,11 +114,9 @@ def commit_unvalidated(
         # The caller's wait for the hosts reports the nodes that lag.
         with suppress(NotAppliedError):
             await _commit(directory, change)
-        with trio.move_on_after(REPLY_TIMEOUT_S):
-            while load_cluster_map(directory).settings.version == change.since:  # noqa: ASYNC110
-                await trio.sleep(ATTEMPT_INTERVAL_S)
-            return change.since
-        raise PartiallyAppliedError("the change was committed, but has not reached this host; repeat it")
+        if await _wait_for_later_settings(directory, change.since) is None:
+            raise PartiallyAppliedError("the change was committed, but has not reached this host; repeat it")
+        return change.since
 
     return _with_retries(directory, build_change, commit)
 
@@ -220,21 +221,53 @@ async def validate_on_hosts(
 
 
 async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
-    request = ChangeSettingsRequest(request_id=0, change=change)
-    reply = await request_bus(directory, request, RequestDone, REPLY_TIMEOUT_S)
-    failure = classify_failure(reply.problem)
-    if failure is Failure.NOT_COMMITTED:
-        # The coordinator keeps trying to commit it.
+    problem = await _request_commit(directory, change)
+    failure = classify_failure(problem)
+    if failure in NO_COORDINATOR_FAILURES:
+        # The coordinator keeps trying to commit it, and its successor completes a proposal in flight.
         raise PartiallyAppliedError(
-            f"{reply.problem}. The change may still be committed later; check the current value before "
-            "retrying"
+            f"{problem}. The change may still be committed later; check the current value before retrying"
         )
     if failure is Failure.NOT_APPLIED:
-        raise NotAppliedError(reply.problem)
-    if reply.problem == SETTINGS_CONFLICT_ERROR:
+        raise NotAppliedError(problem)
+    if problem == SETTINGS_CONFLICT_ERROR:
         raise ConflictError("the settings")
-    if reply.problem:
-        raise SupervisorError(reply.problem)
+    if problem:
+        raise SupervisorError(problem)
+
+
+async def _request_commit(directory: ClusterDirectory, change: ChangeSettings) -> str:
+    """Send a change to the coordinator, and to its successor if necessary. Return the problem, or "".
+
+    A change names the version that it replaces, so it cannot be committed twice.
+    """
+
+    async def send() -> str:
+        request = ChangeSettingsRequest(request_id=0, change=change)
+        return (await request_bus(directory, request, RequestDone, REPLY_TIMEOUT_S)).problem
+
+    problem, interruption = await send(), ""
+    deadline_s = trio.current_time() + ELECTION_WAIT_S
+    while classify_failure(problem) in _INTERRUPTIONS and trio.current_time() < deadline_s:
+        await trio.sleep(ATTEMPT_INTERVAL_S)
+        interruption, problem = problem, await send()
+    if not interruption or problem != SETTINGS_CONFLICT_ERROR:
+        return problem
+    # The conflicting version may be the commit of an interrupted attempt.
+    if (settings := await _wait_for_later_settings(directory, change.since)) is None:
+        return interruption
+    written = {each.name: each.value for each in settings.entries if each.version > change.since}
+    is_committed = change.given.items() <= written.items() and not any(map(settings.find, change.taken_back))
+    return "" if is_committed else problem
+
+
+async def _wait_for_later_settings(directory: ClusterDirectory, since: int) -> ClusterSettings | None:
+    """Return this host's settings once they are newer than version `since`, or None after a timeout."""
+    with trio.move_on_after(REPLY_TIMEOUT_S):
+        while (settings := load_cluster_map(directory).settings).version == since:  # noqa: ASYNC110
+            await trio.sleep(ATTEMPT_INTERVAL_S)
+        return settings
+    return None
 
 
 async def confirm_applied(directory: ClusterDirectory, cluster_map: ClusterMap, since: int) -> list[str]:
