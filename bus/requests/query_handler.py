@@ -35,6 +35,7 @@ from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 log = logging.getLogger(__name__)
 
 OLDER_VERSION_ERROR = "it runs an older version that does not support this request"
+_NO_REPLY_ERROR = f"either its bus has just exited, or {OLDER_VERSION_ERROR}"
 REPLY_TIMEOUT_S = 5.0
 """Timeout for the connection to another host, and again for its reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024
@@ -112,7 +113,7 @@ class HostQueryHandler:
                     await stream.send(encode(RequestOrigin()))
                     await stream.send(encode(query))
                     frame = await stream.receive()
-            return _error_reply(query, OLDER_VERSION_ERROR) if frame is None else decode(frame)
+            return _error_reply(query, _NO_REPLY_ERROR) if frame is None else decode(frame)
         except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
             return _error_reply(query, reason_of(exc), is_silent=True)
         except trio.TooSlowError:

@@ -229,9 +229,8 @@ fn push_valid(
 fn classify(backend: &Backend, spec: &CommandSpec, args: Args<'_>) -> Operation {
     let kind = match spec.name {
         "publish" | "spublish" => Kind::Publish,
-        "migrate" | "shutdown" | "debug" | "failover" | "replicaof" | "slaveof" | "client|kill" => {
-            Kind::Unrepeatable
-        }
+        "migrate" | "shutdown" | "debug" | "failover" | "replicaof" | "slaveof" | "client|kill"
+        | "acl|deluser" => Kind::Unrepeatable,
         _ if spec.flags.intersects(Flags::WRITE | Flags::READONLY | Flags::NO_MANDATORY_KEYS) => {
             kind_of(spec)
         }

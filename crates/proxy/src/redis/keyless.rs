@@ -110,6 +110,8 @@ fn route(
                 if spec.name == "script|load" { Merge::OneSucceeded } else { Merge::Minimum },
             );
         }
+        // A node may apply another node's commit before it receives the command, and then counts no user.
+        "acl|deluser" => push_to(client, &backend.routes.all_nodes(), spec, args, Merge::Maximum),
         "wait" | "waitaof" => blocking::push_wait(client, backend, args),
         "readonly" | "readwrite" => client.respond(|reply| reply.ok()),
         _ => match spec.group {
@@ -193,8 +195,12 @@ fn push_for_keyspace(
 }
 
 fn kind_and_lane(spec: &CommandSpec) -> (Kind, Lane) {
-    let kind =
-        if spec.flags.intersects(Flags::WRITE | Flags::READONLY) { kind_of(spec) } else { Kind::Idempotent };
+    let kind = match spec.name {
+        // A repetition would not count the users that the first attempt has deleted.
+        "acl|deluser" => Kind::Unrepeatable,
+        _ if spec.flags.intersects(Flags::WRITE | Flags::READONLY) => kind_of(spec),
+        _ => Kind::Idempotent,
+    };
     // KILL must not wait behind the script that it ends, and FLUSHALL may wait for the disk.
     let is_private = spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall" || awaits_commit(spec);
     (kind, if is_private { Lane::Private } else { Lane::Shared })

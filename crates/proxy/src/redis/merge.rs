@@ -21,6 +21,7 @@ pub(crate) enum Merge {
     Sum,
     /// The minimum of integers, or of each element of arrays. For 0 and 1, that is their logical AND.
     Minimum,
+    Maximum,
     Concatenate,
     /// Arrays of the same names, each followed by a count.
     SumPairs,
@@ -100,6 +101,7 @@ impl Merge {
                 out.integer(succeeded().filter_map(integer).min().unwrap_or(0))
             }
             Self::Minimum => write_columns(replies, out, i64::min),
+            Self::Maximum => out.integer(succeeded().filter_map(integer).max().unwrap_or(0)),
             Self::SumPairs => write_columns(replies, out, i64::saturating_add),
             Self::Concatenate => {
                 out.array(succeeded().flat_map(elements).count());
