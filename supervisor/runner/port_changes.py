@@ -163,8 +163,11 @@ def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
 def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
     known = {*lines_by_name(config.settings), *registered_users(config.common)}
     known.update(map(_decode, request["existing"]))
-    names = (name for name in map(_decode, request["names"]) if name in known)
-    return _Wanted({USER_SETTING_PREFIX + name: "" for name in names}, ())
+    keys = {name: USER_SETTING_PREFIX + name for name in map(_decode, request["names"])}
+    existing = [key for name, key in keys.items() if name in known]
+    # A repeated command must wait for the nodes that have missed the earlier deletion.
+    deleted = [key for name, key in keys.items() if name not in known and key in config.common]
+    return _Wanted(dict.fromkeys((*existing, *deleted), ""), deleted)
 
 
 _COMPUTE_ENTRIES = {"SetPortSettings": _set_settings, "SetUser": _set_user, "DeleteUsers": _delete_users}

@@ -186,6 +186,7 @@ def test_replica_at_maxclients_applies_changes(cluster: LocalCluster, plain: Any
 )
 def test_change_that_a_replica_has_missed_is_not_confirmed(cluster: LocalCluster, plain: Any) -> None:
     _primary, replica = node_ports(plain)
+    plain.execute_command("ACL", "SETUSER", "missed")
 
     def kill_script() -> bool:
         with suppress(redis.ResponseError):
@@ -203,10 +204,14 @@ def test_change_that_a_replica_has_missed_is_not_confirmed(cluster: LocalCluster
         script.sendall(b'EVAL_RO "while true do end" 0\r\n')
         try:
             wait_until(is_busy, "the BUSY reply")
-            with pytest.raises(redis.ResponseError, match=f"committed, but not in effect.*{replica}"):
-                plain.config_set("slowlog-max-len", 7)
+            # The second deletion finds no user at the primary, but the replica still accepts that user.
+            for command in ("CONFIG SET slowlog-max-len 7", "ACL DELUSER missed", "ACL DELUSER missed"):
+                with pytest.raises(redis.ResponseError, match=f"committed, but not in effect.*{replica}"):
+                    plain.execute_command(*command.split())
         finally:
             wait_until(kill_script, "the end of the script")
+        assert plain.acl_deluser("missed") == 0
+        assert b"missed" not in node.execute_command("ACL", "USERS")
     plain.config_set("slowlog-max-len", 7)
     assert setting(replica, "slowlog-max-len") == "7"
 
