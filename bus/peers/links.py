@@ -93,7 +93,11 @@ class PeerLinks:
         """Maintain the links until cancelled."""
         async with trio.open_nursery() as self._tasks:
             task_status.started()
-            await trio.sleep_forever()
+            try:
+                await trio.sleep_forever()
+            finally:
+                # A save of the state cannot be cancelled, and sends its messages afterwards.
+                self._tasks = None
 
     def send(self, envelope: Envelope) -> None:
         """Queue a message for best-effort delivery."""

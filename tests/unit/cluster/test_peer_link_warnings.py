@@ -30,3 +30,15 @@ async def test_alternating_connection_errors_are_each_logged_once(
     peers.send(Envelope(to="a" * 40, message=MapRequest(version=0)))
     await trio.sleep(10)
     assert [record.levelname for record in caplog.records].count("WARNING") == 2
+
+
+async def test_message_after_the_shutdown_is_dropped_without_a_warning(autojump_clock, caplog):
+    peers = links.PeerLinks(
+        PeerIdentity(host_id="b" * 40), "", Mock(), lambda _host_id: ("127.0.0.1", 1), random.Random(1)
+    )
+    async with trio.open_nursery() as nursery:
+        await nursery.start(peers.run)
+        nursery.cancel_scope.cancel()
+    peers.send(Envelope(to="a" * 40, message=MapRequest(version=0)))
+    await trio.sleep(10)
+    assert (caplog.records, peers.problems) == ([], {})
