@@ -54,7 +54,11 @@ class PubSubRelay:
         try:
             async with trio.open_nursery() as self._tasks:
                 task_status.started()
-                await trio.serve_listeners(self._receive_from_node, [listener])
+                try:
+                    await trio.serve_listeners(self._receive_from_node, [listener])
+                finally:
+                    # The connections to other hosts are served by tasks that may outlive this one.
+                    self._tasks = None
         finally:
             path.unlink(missing_ok=True)
 

@@ -89,3 +89,12 @@ async def test_delivery_to_a_local_node_resumes_after_it_restarts(
         assert data == HELLO + b"three"
         await stream.aclose()
         nursery.cancel_scope.cancel()
+
+
+async def test_message_after_the_shutdown_is_dropped(relay: RelayHarness) -> None:
+    async with trio.open_nursery() as tasks:
+        await tasks.start(relay.relay.run)
+        tasks.cancel_scope.cancel()
+    relay.relay.deliver([LOCAL_NODE], b"messages")
+    await trio.testing.wait_all_tasks_blocked()
+    assert not relay.node.socket.is_readable()
