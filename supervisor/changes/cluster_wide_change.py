@@ -53,6 +53,7 @@ REPLY_TIMEOUT_S = 10.0
 ELECTION_WAIT_S = 10.0
 """How long an interrupted change is sent again, while the coordinator restarts or is being replaced."""
 _INTERRUPTIONS = (Failure.COORDINATOR_CHANGED, Failure.COORDINATOR_CLOSED, Failure.COORDINATOR_UNREACHABLE)
+_UNKNOWN_OUTCOME = "The change may still be committed later; check the current value before retrying"
 
 FAILURE_GRACE_S = 3.0
 """How long a host's failure to apply a fact may be temporary: a port's shard is added after the commit."""
@@ -221,13 +222,15 @@ async def validate_on_hosts(
 
 
 async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
-    problem = await _request_commit(directory, change)
+    try:
+        problem = await _request_commit(directory, change)
+    except SupervisorError as exc:
+        # An unresponsive bus may have received the change.
+        raise PartiallyAppliedError(f"{exc}. {_UNKNOWN_OUTCOME}") from exc
     failure = classify_failure(problem)
     if failure in NO_COORDINATOR_FAILURES:
         # The coordinator keeps trying to commit it, and its successor completes a proposal in flight.
-        raise PartiallyAppliedError(
-            f"{problem}. The change may still be committed later; check the current value before retrying"
-        )
+        raise PartiallyAppliedError(f"{problem}. {_UNKNOWN_OUTCOME}")
     if failure is Failure.NOT_APPLIED:
         raise NotAppliedError(problem)
     if problem == SETTINGS_CONFLICT_ERROR:

@@ -2,6 +2,7 @@
 
 from itertools import chain, repeat
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -14,7 +15,7 @@ from pycluster.cluster.messages.requests import RequestDone
 from pycluster.supervisor.changes import cluster_wide_change
 from pycluster.supervisor.changes.cluster_wide_change import ELECTION_WAIT_S, PartiallyAppliedError
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import ConflictError
+from pycluster.supervisor.errors import ConflictError, SupervisorError
 
 CHANGE = ChangeSettings(since=1, given={"maxclients": "50"}, taken_back=("timeout",))
 CHANGED = Failure.COORDINATOR_CHANGED.value
@@ -85,3 +86,10 @@ def test_change_without_a_quorum_is_not_sent_again(bus):
     with pytest.raises(PartiallyAppliedError, match="may still be committed"):
         bus.commit(Failure.NOT_COMMITTED.value)
     assert bus.changes == [CHANGE]
+
+
+def test_change_that_the_bus_does_not_answer_has_an_unknown_outcome(bus, monkeypatch):
+    timeout = SupervisorError("the bus is not responding")
+    monkeypatch.setattr(cluster_wide_change, "request_bus", AsyncMock(side_effect=timeout))
+    with pytest.raises(PartiallyAppliedError, match=r"not responding\. The change may still be committed"):
+        bus.commit("")
