@@ -1,8 +1,8 @@
 """Commits the settings and users that clients change at a plain port or a proxy port to the cluster map.
 
-A proxy sends a command to all of its nodes, so the same change arrives several times, also on other hosts.
-Only the first request commits it. A node sends a second request to wait until all nodes have applied the
-change.
+A proxy sends `CONFIG SET` and `ACL DELUSER` to all of its nodes, as a proxy of 0.8.0 does with `ACL SETUSER`.
+The same change thus arrives several times, also on other hosts. Only the first request commits it. A node
+sends a second request to wait until all nodes have applied the change.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -157,7 +157,8 @@ def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
     if entry and (entry.value or exists) and entry.value not in (before, after):
         # The node's copy of the user is outdated, for example by a concurrent change.
         after = _apply_rules(config, name, [*map(_decode, request["rules"])])
-    return _Wanted({key: after}, [key] if exists and before == after else [])
+    # Rules that change nothing at this node are committed too, because another node may deviate from them.
+    return _Wanted({key: after}, ())
 
 
 def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:

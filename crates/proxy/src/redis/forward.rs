@@ -9,6 +9,7 @@ use pycluster_resp::Args;
 use pycluster_resp::frames::{error_text, string};
 
 use super::keyed::{Placement, is_data_command, kind_of, operation_for};
+use super::keyless::changes_users;
 use super::merge::Merge;
 use super::{blocking, client_list};
 use crate::backend::{Backend, Lane, parse_digest};
@@ -229,8 +230,10 @@ fn push_valid(
 fn classify(backend: &Backend, spec: &CommandSpec, args: Args<'_>) -> Operation {
     let kind = match spec.name {
         "publish" | "spublish" => Kind::Publish,
-        "migrate" | "shutdown" | "debug" | "failover" | "replicaof" | "slaveof" | "client|kill"
-        | "acl|deluser" => Kind::Unrepeatable,
+        "migrate" | "shutdown" | "debug" | "failover" | "replicaof" | "slaveof" | "client|kill" => {
+            Kind::Unrepeatable
+        }
+        _ if changes_users(spec) => Kind::Unrepeatable,
         _ if spec.flags.intersects(Flags::WRITE | Flags::READONLY | Flags::NO_MANDATORY_KEYS) => {
             kind_of(spec)
         }

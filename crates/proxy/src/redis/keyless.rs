@@ -110,7 +110,9 @@ fn route(
                 if spec.name == "script|load" { Merge::OneSucceeded } else { Merge::Minimum },
             );
         }
-        // A node may apply another node's commit before it receives the command, and then counts no user.
+        // One node commits the change for all. A second one could apply the rules to the result of the first.
+        "acl|setuser" => push_to(client, &[Route::Any], spec, args, Merge::AllSucceeded),
+        // Any node may have users of its own. A node that has already applied the commit counts no user.
         "acl|deluser" => push_to(client, &backend.routes.all_nodes(), spec, args, Merge::Maximum),
         "wait" | "waitaof" => blocking::push_wait(client, backend, args),
         "readonly" | "readwrite" => client.respond(|reply| reply.ok()),
@@ -145,7 +147,13 @@ pub(super) fn covers_all_shards(spec: &CommandSpec) -> bool {
 
 /// Returns whether a node replies to a command only after it has committed a change to the cluster map.
 pub(super) fn awaits_commit(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "config|set" | "acl|setuser" | "acl|deluser")
+    spec.name == "config|set" || changes_users(spec)
+}
+
+/// Returns whether a command changes users. It must not be repeated, because its effect or its reply depends on
+/// the users that it finds, and its commit can outlive the node.
+pub(super) fn changes_users(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "acl|setuser" | "acl|deluser")
 }
 
 pub(super) fn complete_script_flush(client: &mut Client, backend: &mut Backend, operations: Range<usize>) {
@@ -195,11 +203,12 @@ fn push_for_keyspace(
 }
 
 fn kind_and_lane(spec: &CommandSpec) -> (Kind, Lane) {
-    let kind = match spec.name {
-        // A repetition would not count the users that the first attempt has deleted.
-        "acl|deluser" => Kind::Unrepeatable,
-        _ if spec.flags.intersects(Flags::WRITE | Flags::READONLY) => kind_of(spec),
-        _ => Kind::Idempotent,
+    let kind = if changes_users(spec) {
+        Kind::Unrepeatable
+    } else if spec.flags.intersects(Flags::WRITE | Flags::READONLY) {
+        kind_of(spec)
+    } else {
+        Kind::Idempotent
     };
     // KILL must not wait behind the script that it ends, and FLUSHALL may wait for the disk.
     let is_private = spec.flags.contains(Flags::ALLOW_BUSY) || spec.name == "flushall" || awaits_commit(spec);
