@@ -185,7 +185,7 @@ def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
     from pycluster.transfer.replies import is_unknown_database
 
     if _has_cause(error, AuthenticationError):
-        detail = "wrong username or password" if "password" in settings else "a password is required"
+        detail = "wrong username or password" if settings.get("password") else "a password is required"
         return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
     if _has_cause(error, NoPermissionError):
         user = settings.get("username") or "default"
