@@ -35,11 +35,7 @@ from pycluster.supervisor.errors import (
     SupervisorError,
     UnresponsiveHostsError,
 )
-from pycluster.supervisor.monitoring.connections.bus_watchdog import (
-    BusUnresponsiveError,
-    query_bus,
-    request_bus,
-)
+from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.wording import group_by_problem, join_with_and
 
 T = TypeVar("T")
@@ -53,7 +49,6 @@ REPLY_TIMEOUT_S = 10.0
 ELECTION_WAIT_S = 10.0
 """How long an interrupted change is sent again, while the coordinator restarts or is being replaced."""
 _INTERRUPTIONS = (Failure.COORDINATOR_CHANGED, Failure.COORDINATOR_CLOSED, Failure.COORDINATOR_UNREACHABLE)
-_UNKNOWN_OUTCOME = "The change may still be committed later; check the current value before retrying"
 
 FAILURE_GRACE_S = 3.0
 """How long a host's failure to apply a fact may be temporary: a port's shard is added after the commit."""
@@ -222,15 +217,13 @@ async def validate_on_hosts(
 
 
 async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
-    try:
-        problem = await _request_commit(directory, change)
-    except SupervisorError as exc:
-        # An unresponsive bus may have received the change.
-        raise PartiallyAppliedError(f"{exc}. {_UNKNOWN_OUTCOME}") from exc
+    problem = await _request_commit(directory, change)
     failure = classify_failure(problem)
     if failure in NO_COORDINATOR_FAILURES:
         # The coordinator keeps trying to commit it, and its successor completes a proposal in flight.
-        raise PartiallyAppliedError(f"{problem}. {_UNKNOWN_OUTCOME}")
+        raise PartiallyAppliedError(
+            f"{problem}. The change may still be committed later; check the current value before retrying"
+        )
     if failure is Failure.NOT_APPLIED:
         raise NotAppliedError(problem)
     if problem == SETTINGS_CONFLICT_ERROR:
@@ -247,7 +240,11 @@ async def _request_commit(directory: ClusterDirectory, change: ChangeSettings) -
 
     async def send() -> str:
         request = ChangeSettingsRequest(request_id=0, change=change)
-        return (await request_bus(directory, request, RequestDone, REPLY_TIMEOUT_S)).problem
+        try:
+            reply = await query_bus(directory.bus_socket, request, RequestDone, timeout_s=REPLY_TIMEOUT_S)
+        except BusUnresponsiveError as exc:
+            return f"{Failure.COORDINATOR_UNREACHABLE.value}: this host's bus is not responding ({exc})"
+        return reply.problem
 
     problem, interruption = await send(), ""
     deadline_s = trio.current_time() + ELECTION_WAIT_S

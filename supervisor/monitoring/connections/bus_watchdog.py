@@ -11,7 +11,7 @@ import trio
 
 from pycluster.cluster.messages.host_requests import HostRequest
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest, MessageError, decode, encode
-from pycluster.cluster.messages.settings import ChangeSettingsRequest, SettingsRequest
+from pycluster.cluster.messages.settings import SettingsRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -111,10 +111,9 @@ async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: 
     `kind`.
 
     If the bus is down and a supervisor is running, this waits for the restarted bus. If the bus exits before
-    replying, queries and changes of the settings are retried. A change names the version that it replaces, so
-    it cannot be committed twice.
+    replying, queries of the settings are retried.
     """
-    attempts_left = ATTEMPTS_MAX if isinstance(request, SettingsRequest | ChangeSettingsRequest) else 1
+    attempts_left = ATTEMPTS_MAX if isinstance(request, SettingsRequest) else 1
     try:
         with trio.fail_after(timeout_s):
             frame = await _query_once(socket, request)

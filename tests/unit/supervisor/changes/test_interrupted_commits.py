@@ -2,7 +2,6 @@
 
 from itertools import chain, repeat
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -15,11 +14,18 @@ from pycluster.cluster.messages.requests import RequestDone
 from pycluster.supervisor.changes import cluster_wide_change
 from pycluster.supervisor.changes.cluster_wide_change import ELECTION_WAIT_S, PartiallyAppliedError
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import ConflictError, SupervisorError
+from pycluster.supervisor.errors import ConflictError
+from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError
 
 CHANGE = ChangeSettings(since=1, given={"maxclients": "50"}, taken_back=("timeout",))
 CHANGED = Failure.COORDINATOR_CHANGED.value
-INTERRUPTIONS = (CHANGED, Failure.COORDINATOR_CLOSED.value, f"{Failure.COORDINATOR_UNREACHABLE.value}: reset")
+BUS_EXITED = BusUnresponsiveError("the bus closed the connection")
+INTERRUPTIONS = (
+    CHANGED,
+    Failure.COORDINATOR_CLOSED.value,
+    f"{Failure.COORDINATOR_UNREACHABLE.value}: reset",
+    BUS_EXITED,
+)
 
 
 class Bus:
@@ -29,7 +35,7 @@ class Bus:
         self._directory = ClusterDirectory(path)
         self.changes, self.clock = [], MockClock(autojump_threshold=0)
         self.store(1, {"timeout": ("9", 1)})
-        monkeypatch.setattr(cluster_wide_change, "request_bus", self._request)
+        monkeypatch.setattr(cluster_wide_change, "query_bus", self._request)
         monkeypatch.setattr(cluster_wide_change, "load_cluster_map", lambda _: self._map)
 
     def store(self, version, values):
@@ -43,9 +49,11 @@ class Bus:
         self._problems = chain(problems, repeat(problems[-1]))
         trio.run(cluster_wide_change._commit, self._directory, CHANGE, clock=self.clock)
 
-    async def _request(self, _directory, request, _kind, _timeout_s):
+    async def _request(self, _socket, request, _kind, **_options):
         self.changes.append(request.change)
-        return RequestDone(request_id=0, problem=next(self._problems))
+        if isinstance(problem := next(self._problems), Exception):
+            raise problem
+        return RequestDone(request_id=0, problem=problem)
 
 
 @pytest.fixture
@@ -59,9 +67,10 @@ def test_interrupted_change_is_sent_to_the_next_coordinator(bus, interruption):
     assert bus.changes == [CHANGE] * 3
 
 
-def test_conflict_with_the_interrupted_attempt_is_a_success(bus):
+@pytest.mark.parametrize("interruption", [CHANGED, BUS_EXITED])
+def test_conflict_with_the_interrupted_attempt_is_a_success(bus, interruption):
     bus.store(2, {"maxclients": ("50", 2)})
-    bus.commit(CHANGED, SETTINGS_CONFLICT_ERROR)
+    bus.commit(interruption, SETTINGS_CONFLICT_ERROR)
     assert bus.changes == [CHANGE] * 2
 
 
@@ -86,10 +95,3 @@ def test_change_without_a_quorum_is_not_sent_again(bus):
     with pytest.raises(PartiallyAppliedError, match="may still be committed"):
         bus.commit(Failure.NOT_COMMITTED.value)
     assert bus.changes == [CHANGE]
-
-
-def test_change_that_the_bus_does_not_answer_has_an_unknown_outcome(bus, monkeypatch):
-    timeout = SupervisorError("the bus is not responding")
-    monkeypatch.setattr(cluster_wide_change, "request_bus", AsyncMock(side_effect=timeout))
-    with pytest.raises(PartiallyAppliedError, match=r"not responding\. The change may still be committed"):
-        bus.commit("")

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 import attrs
 import pytest
@@ -13,10 +13,8 @@ import trio
 import trio.testing
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
-from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.messages.local import encode
-from pycluster.cluster.messages.requests import RequestDone
-from pycluster.cluster.messages.settings import AwaitSettings, ChangeSettingsRequest, SettingsReply
+from pycluster.cluster.messages.settings import AwaitSettings, SettingsReply
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -270,16 +268,8 @@ async def test_unresponsive_helper_is_killed(
     assert sleeping.wait() == -signal.SIGKILL
 
 
-@pytest.mark.parametrize(
-    ("message", "expected"),
-    [
-        (AwaitSettings(host_id="a" * 40, base_version=1), SettingsReply()),
-        (ChangeSettingsRequest(request_id=0, change=ChangeSettings(since=1)), RequestDone(request_id=0)),
-    ],
-)
-async def test_settings_request_is_retried_across_bus_restart(
-    tmp_path: Path, message: object, expected: Any
-) -> None:
+async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> None:
+    message, expected = AwaitSettings(host_id="a" * 40, base_version=1), SettingsReply()
     directory = ClusterDirectory(tmp_path)
     replies: list[object] = []
 
