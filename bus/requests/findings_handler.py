@@ -29,10 +29,10 @@ async def query_supervisor_findings(directory: Path) -> FindingsReply:
             )
     except trio.TooSlowError:
         return FindingsReply(problem="its checks timed out")
-    except UnknownOutcomeError:
-        state, remedy = "suspended or hung", Remedy("follow the local advice", f"pycluster doctor {option}")
     except NoSupervisorError:
         state, remedy = "not running", Remedy("start a supervisor", f"pycluster up --detach {option}")
+    except UnknownOutcomeError:
+        state, remedy = "suspended or hung", Remedy("follow the local advice", f"pycluster doctor {option}")
     except RefusedError as exc:
         return FindingsReply(problem=str(exc))
     else:

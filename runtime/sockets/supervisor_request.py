@@ -27,11 +27,15 @@ class RefusedError(Exception):
 
 
 class NoSupervisorError(RefusedError):
-    """No supervisor is listening, or it exited before replying."""
+    """No supervisor is listening."""
 
 
 class UnknownOutcomeError(RefusedError):
     """The supervisor stopped responding, and may still carry out the request."""
+
+
+class SupervisorExitedError(NoSupervisorError, UnknownOutcomeError):
+    """The supervisor exited before replying, and may have carried out the request."""
 
 
 async def request_supervisor(
@@ -39,7 +43,11 @@ async def request_supervisor(
 ) -> Mapping[str, Any]:
     """Send a request to the cluster's supervisor and return its reply. Raises RefusedError."""
     try:
-        async with FrameStream(await trio.open_unix_socket(directory / SUPERVISOR_SOCKET)) as frames:
+        stream = await trio.open_unix_socket(directory / SUPERVISOR_SOCKET)
+    except OSError as exc:
+        raise NoSupervisorError(NO_SUPERVISOR_ERROR) from exc
+    try:
+        async with FrameStream(stream) as frames:
             await frames.send({"v": CONTROL_VERSION, **request})
             reply: dict[str, Any] | None = {"t": "Working"}
             # Skip the heartbeats that precede the reply.
@@ -51,7 +59,7 @@ async def request_supervisor(
     except (OSError, trio.BrokenResourceError, FrameError):
         reply = None
     if reply is None:
-        raise NoSupervisorError(NO_SUPERVISOR_ERROR)
+        raise SupervisorExitedError(NO_SUPERVISOR_ERROR)
     if reply.get("t") == "Refused":
         raise RefusedError(str(reply.get("reason", "")), is_input_error=bool(reply.get("input")))
     return reply
