@@ -13,7 +13,12 @@ from typing import Any
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.node.settings.entries import EarlyChange, NodeEntries, rules_of
-from pycluster.runtime.sockets.supervisor_request import RefusedError, UnknownOutcomeError, request_supervisor
+from pycluster.runtime.sockets.supervisor_request import (
+    NoSupervisorError,
+    RefusedError,
+    UnknownOutcomeError,
+    request_supervisor,
+)
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 
 PLAIN_PORT_TIMEOUT_S = 10.0
@@ -95,7 +100,7 @@ class PortChangeCommands:
         try:
             commit = await self._request(request)
         except RefusedError as exc:
-            reason = str(exc)
+            reason = _reason_of(exc)
             if isinstance(exc, UnknownOutcomeError):
                 reason += "; the change may still take effect"
             if kept := self._entries.roll_back(early):
@@ -103,18 +108,30 @@ class PortChangeCommands:
                 reason += f"; this node alone keeps the transaction's change of {names}"
             raise CommandError(f"ERR {command} failed - {reason}") from exc
         self._entries.keep(early)
+        # Only the supervisor knows which of several concurrent commands has deleted a user.
+        if "deleted" in commit:
+            result = int(commit["deleted"])
         if "since" not in commit:
             return result
         confirmation = {"since": commit["since"], "timeout_s": self._timeout_s}
         try:
             await self._request({"t": "ConfirmPortChange", **confirmation})
         except RefusedError as exc:
-            raise CommandError(f"ERR {command} is committed, but not in effect on all nodes - {exc}") from exc
+            reason = _reason_of(exc)
+            raise CommandError(
+                f"ERR {command} is committed, but not in effect on all nodes - {reason}"
+            ) from exc
         return result
 
     async def _request(self, request: Mapping[str, object]) -> Mapping[str, Any]:
         request = {**request, "node": self._node_id, "port": self._plain_port}
         return await request_supervisor(self._directory, request, heartbeat_timeout_s=self._timeout_s)
+
+
+def _reason_of(error: RefusedError) -> str:
+    if isinstance(error, NoSupervisorError):
+        return f"{error}, unless that host is restarting"
+    return str(error)
 
 
 def _entry_name(user: bytes) -> str:

@@ -5,7 +5,9 @@ The same change thus arrives several times, also on other hosts. Only the first 
 sends a second request to wait until all nodes have applied the change.
 """
 
+from collections import deque
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -41,6 +43,8 @@ APPLY_TIMEOUT_S = 30.0
 """How long a client waits for this host's nodes after the commit. Another change may be in progress."""
 POLL_INTERVAL_S = 0.2
 """Delay between queries of hosts whose nodes have not applied a change."""
+RECENT_COMMITS_MAX = 1_024
+"""The number of commits whose requester is remembered. Only the commits during a pending request matter."""
 
 
 class _Wanted(NamedTuple):
@@ -49,6 +53,14 @@ class _Wanted(NamedTuple):
     entries: Mapping[str, str]
     unchanged: Collection[str]
     is_forced: bool = False
+
+
+class _Outcome(NamedTuple):
+    """A settings version before a change, its number of entries, and how many this request has changed."""
+
+    since: int
+    entry_count: int
+    changed_count: int
 
 
 class _AlreadyCommittedError(Exception):
@@ -62,22 +74,33 @@ class PortChanges:
         self._tree = tree
         self._sync = sync
         self._lock = trio.Lock()
+        self._recent: deque[tuple[int, str]] = deque(maxlen=RECENT_COMMITS_MAX)
+        """The settings version of each recent commit, and the node that requested it."""
 
     async def commit(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Commit a change, and try to apply it. Raises `SupervisorError` unless it is known to be committed.
 
-        In the result, `since` is a settings version before the change. The result is empty if the command
-        changes nothing.
+        In the result, `since` is a settings version before the change, and `deleted` is the number of users
+        that this request has deleted. The result is empty if the command changes nothing.
         """
-        compute = partial(_COMPUTE_ENTRIES[request["t"]], request)
+        computations = {
+            "SetPortSettings": _set_settings,
+            "SetUser": self._set_user,
+            "DeleteUsers": _delete_users,
+        }
+        compute = partial(computations[request["t"]], request)
         applied_version = self._sync.version
         async with self._lock:
-            since, names = await trio.to_thread.run_sync(self._commit, compute, applied_version)
-        if not names:
+            outcome = await trio.to_thread.run_sync(self._commit, compute, applied_version)
+            if outcome.changed_count:
+                self._recent.append((outcome.since + 1, request["node"]))
+        if not outcome.entry_count:
             return {}
         with trio.move_on_after(APPLY_TIMEOUT_S):
-            await self._sync.wait_for_version(since + 1)
-        return {"since": since}
+            await self._sync.wait_for_version(outcome.since + 1)
+        if request["t"] == "DeleteUsers":
+            return {"since": outcome.since, "deleted": outcome.changed_count}
+        return {"since": outcome.since}
 
     async def confirm(self, request: Mapping[str, Any]) -> None:
         """Wait until the running nodes of all hosts have applied a change. Raises `SupervisorError`."""
@@ -87,43 +110,54 @@ class PortChanges:
                 raise SupervisorError("; ".join(problems))
             await trio.sleep(POLL_INTERVAL_S)
 
-    def _commit(
-        self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int
-    ) -> tuple[int, Collection[str]]:
-        """Commit the change unless that is redundant. Return a settings version that precedes the change, and
-        the names of its entries.
+    def _commit(self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int) -> _Outcome:
+        """Commit the change unless that is redundant.
 
         `applied_version` is the version that the nodes had when the request arrived. Blocks.
         """
-        since = 0
+        since = changed_count = 0
         entries: Mapping[str, str] = {}
 
         def build_change(common: ClusterSettings) -> ChangeSettings:
-            nonlocal since, entries
+            nonlocal since, entries, changed_count
             config = self._tree.config.with_cluster_wide_settings(common)
             wanted = compute(config)
             since, entries = common.version, wanted.entries
             # An older entry is committed again if the node has deviated from it.
-            if all(
-                (entry := config.common.get(name))
-                and entry.value == value
-                and (name in wanted.unchanged or entry.version > applied_version)
-                for name, value in wanted.entries.items()
-            ):
+            changed_count = sum(
+                not (entry := config.common.get(name))
+                or entry.value != value
+                or (name not in wanted.unchanged and entry.version <= applied_version)
+                for name, value in entries.items()
+            )
+            if not changed_count:
                 since = min((config.common[name].version - 1 for name in entries), default=since)
                 raise _AlreadyCommittedError
             return ChangeSettings(since=common.version, given=wanted.entries, is_forced=wanted.is_forced)
 
         try:
-            change_cluster_settings(self._tree.directory, build_change)
-        except _AlreadyCommittedError:
-            return since, entries
+            with suppress(_AlreadyCommittedError):
+                change_cluster_settings(self._tree.directory, build_change)
         except PartiallyAppliedError:
             # If the change is committed, `confirm` reports the nodes that lack it.
             committed = load_cluster_map(self._tree.directory).settings.entries
             if not entries.items() <= {(each.name, each.value) for each in committed if each.version > since}:
                 raise
-        return since, entries
+        return _Outcome(since, len(entries), changed_count)
+
+    def _set_user(self, request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+        name, exists = _decode(request["name"]), request["exists"]
+        before, after = (_rules_of(request[key]) for key in ("before", "after"))
+        key = USER_SETTING_PREFIX + name
+        entry = config.common.get(key)
+        # The node's copy of the user can be outdated, for example by a concurrent change.
+        if entry and (entry.value or exists) and entry.value != before:
+            # A node receives each command once, so only another node can have committed this same command.
+            is_committed = entry.value == after and (entry.version, request["node"]) not in self._recent
+            if not is_committed:
+                after = _apply_rules(config, name, [*map(_decode, request["rules"])])
+        # Rules that change nothing at this node are committed too, because another node may have others.
+        return _Wanted({key: after}, ())
 
 
 def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
@@ -149,18 +183,6 @@ def _configured(config: ClusterConfig, port: int, name: str) -> str:
     return read_setting(name, shard_settings(config, port).values.get(name, setting_default(name)))
 
 
-def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
-    name, exists = _decode(request["name"]), request["exists"]
-    before, after = (_rules_of(request[key]) for key in ("before", "after"))
-    key = USER_SETTING_PREFIX + name
-    entry = config.common.get(key)
-    if entry and (entry.value or exists) and entry.value not in (before, after):
-        # The node's copy of the user is outdated, for example by a concurrent change.
-        after = _apply_rules(config, name, [*map(_decode, request["rules"])])
-    # Rules that change nothing at this node are committed too, because another node may deviate from them.
-    return _Wanted({key: after}, ())
-
-
 def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
     known = {*lines_by_name(config.settings), *registered_users(config.common)}
     known.update(map(_decode, request["existing"]))
@@ -169,9 +191,6 @@ def _delete_users(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
     # A repeated command must wait for the nodes that have missed the earlier deletion.
     deleted = [key for name, key in keys.items() if name not in known and key in config.common]
     return _Wanted(dict.fromkeys((*existing, *deleted), ""), deleted)
-
-
-_COMPUTE_ENTRIES = {"SetPortSettings": _set_settings, "SetUser": _set_user, "DeleteUsers": _delete_users}
 
 
 def _apply_rules(config: ClusterConfig, name: str, rules: Collection[str]) -> str:

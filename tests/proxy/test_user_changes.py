@@ -94,3 +94,23 @@ def test_interrupted_change_is_not_repeated(
         cluster.wait_for_replica(replicas[primary.node_id])
         assert call(wire, "ACL DELUSER ada") in (b":0\r\n", b":1\r\n")
         assert call(wire, "ACL GETUSER ada") == b"$-1\r\n"
+
+
+@pytest.mark.parametrize("option", ["--redis-port", "--cache-port"])
+def test_concurrent_commands_reply_as_if_they_ran_in_turn(
+    cluster: ProxiedCluster, ports: dict[str, int], option: str
+) -> None:
+    with ExitStack() as stack:
+        wires = [stack.enter_context(Wire(ports[option])) for _ in range(3)]
+
+        def replies(line: str) -> list[bytes]:
+            with suspended(cluster.cli.supervisor.pid):
+                for wire in wires:
+                    send(wire, line)
+            return sorted(wire.frames(1)[0].raw[:4] for wire in wires)
+
+        assert replies("ACL SETUSER cy >first (~a)") == [b"+OK\r"] * 3
+        with connect(ports[option]) as client:
+            assert len(client.acl_getuser("cy")["selectors"]) == 3
+        assert replies("ACL SETUSER cy <first") == [b"+OK\r", b"-ERR", b"-ERR"]
+        assert replies("ACL DELUSER cy") == [b":0\r\n", b":0\r\n", b":1\r\n"]
