@@ -56,10 +56,10 @@ class _Wanted(NamedTuple):
 
 
 class _Outcome(NamedTuple):
-    """A settings version before a change, its number of entries, and how many this request has changed."""
+    """A settings version before a change, the names of its entries, and how many this request has changed."""
 
     since: int
-    entry_count: int
+    names: Collection[str]
     changed_count: int
 
 
@@ -75,7 +75,7 @@ class PortChanges:
         self._sync = sync
         self._lock = trio.Lock()
         self._recent: deque[tuple[int, str]] = deque(maxlen=RECENT_COMMITS_MAX)
-        """The settings version of each recent commit, and the node that requested it."""
+        """The version of each recently committed user, and the node that requested it."""
 
     async def commit(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Commit a change, and try to apply it. Raises `SupervisorError` unless it is known to be committed.
@@ -92,9 +92,12 @@ class PortChanges:
         applied_version = self._sync.version
         async with self._lock:
             outcome = await trio.to_thread.run_sync(self._commit, compute, applied_version)
-            if outcome.changed_count:
-                self._recent.append((outcome.since + 1, request["node"]))
-        if not outcome.entry_count:
+            if outcome.changed_count and request["t"] == "SetUser":
+                entries = (await self._tree.load_map()).settings.entries
+                self._recent += (
+                    (each.version, request["node"]) for each in entries if each.name in outcome.names
+                )
+        if not outcome.names:
             return {}
         with trio.move_on_after(APPLY_TIMEOUT_S):
             await self._sync.wait_for_version(outcome.since + 1)
@@ -143,7 +146,7 @@ class PortChanges:
             committed = load_cluster_map(self._tree.directory).settings.entries
             if not entries.items() <= {(each.name, each.value) for each in committed if each.version > since}:
                 raise
-        return _Outcome(since, len(entries), changed_count)
+        return _Outcome(since, entries.keys(), changed_count)
 
     def _set_user(self, request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
         name, exists = _decode(request["name"]), request["exists"]

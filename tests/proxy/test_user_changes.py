@@ -109,6 +109,8 @@ def test_concurrent_commands_reply_as_if_they_ran_in_turn(
                     send(wire, line)
             return sorted(wire.frames(1)[0].raw[:4] for wire in wires)
 
+        # After any other change of the cluster map, the settings version grows by more than one.
+        cluster.switch_over(cluster.primaries()[-1])
         assert replies("ACL SETUSER cy >first (~a)") == [b"+OK\r"] * 3
         with connect(ports[option]) as client:
             assert len(client.acl_getuser("cy")["selectors"]) == 3
