@@ -46,14 +46,15 @@ async def watch_process(
     while True:
         next_check_s = next_tick_s(trio.current_time(), CHECK_INTERVAL_MS / 1_000)
         health = await checker.check(must_probe=must_probe())
-        is_resuming = is_resuming and identity.is_suspended()
+        is_suspended = identity.is_suspended()
+        is_resuming = is_resuming and is_suspended
         problem = detector.check(
             is_responsive=health.is_responsive,
-            is_stopped=health.is_stopped,
+            is_stopped=health.is_stopped and is_suspended,
             now_ms=clock.monotonic_ms(),
             starved_ms=health.starved_ms,
         )
-        if problem and resumes and identity.is_suspended() and not is_resuming:
+        if problem and resumes and is_suspended and not is_resuming:
             log.warning("the %s is suspended; resuming pid %d", name, identity.pid)
             identity.send_signal(signal.SIGCONT)
             # A debugger can keep the process stopped.
@@ -102,11 +103,14 @@ class HealthChecker:
         self._meters = self._meters or [
             StarvationMeter(each, now_ms=now_ms) for each in (self._identity, ProcessIdentity.current())
         ]
+        was_suspended = self._identity.is_suspended()
         is_responsive = await self._probe()
         now_ms = clock.monotonic_ms()
         self._next_probe_ms = now_ms + IDLE_PROBE_INTERVAL_MS if is_responsive else 0
         starved_ms = sum(each.measure(now_ms=now_ms) for each in self._meters)
-        if not is_responsive and self._identity.has_thread_in_disk_wait():
+        # A throttled process reports its stalled threads between two pauses, when it is not suspended.
+        was_throttled = was_suspended and self._meters[0].has_run
+        if not is_responsive and (was_throttled or self._identity.has_thread_in_disk_wait()):
             starved_ms = ELAPSED_MS_MAX
         return ProcessHealth(
             is_responsive=is_responsive,
@@ -153,8 +157,9 @@ class StarvationMeter:
         self._identity = identity
         self._last_check_ms = now_ms
         self._times_ms = identity.sched_times_ms()
+        self._switches = identity.context_switches()
         self.has_run = False
-        """Whether the process has used CPU time between the last two measurements."""
+        """Whether the process has run between the last two measurements."""
 
     def measure(self, *, now_ms: int) -> int:
         """Return the milliseconds of starvation since the last call."""
@@ -162,7 +167,9 @@ class StarvationMeter:
         before, self._times_ms = self._times_ms, self._identity.sched_times_ms()
         # The kernel adds run-queue wait time only once the process is scheduled.
         got_no_cpu = self._times_ms == before != (0, 0) and self._identity.is_runnable()
-        self.has_run = self._times_ms[0] != before[0]
+        # A mostly idle thread can run many times before its CPU time grows by a millisecond.
+        switches, self._switches = self._switches, self._identity.context_switches()
+        self.has_run = self._times_ms[0] != before[0] or self._switches != switches
         # Tools such as cpulimit throttle a process with SIGSTOP and SIGCONT.
         is_throttled = self.has_run and self._identity.is_suspended()
         if got_no_cpu or is_throttled or self._identity.is_in_disk_wait():

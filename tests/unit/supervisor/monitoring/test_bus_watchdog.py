@@ -84,6 +84,10 @@ class _FakeProcess:
 
     sched_times: tuple[int, int] = (50, 10)
     state: str = "S"
+    switches: int = 0
+
+    def context_switches(self) -> int:
+        return self.switches
 
     def sched_times_ms(self) -> tuple[int, int]:
         return self.sched_times
@@ -297,3 +301,23 @@ async def test_settings_query_is_retried_across_bus_restart(tmp_path: Path) -> N
                     await frames.send(encode(reply))
     supervisor.release()
     assert replies == [expected]
+
+
+@pytest.mark.parametrize("state_at_reply", ["T", "S"])
+async def test_throttled_process_that_uses_little_cpu_is_not_hung(
+    state_at_reply: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process, now_ms = _FakeProcess(state="T"), 0
+    monkeypatch.setattr(clock, "monotonic_ms", lambda: now_ms)
+    monkeypatch.setattr(ProcessIdentity, "current", _FakeProcess)
+
+    async def probe() -> bool:
+        nonlocal now_ms
+        now_ms += CHECK_INTERVAL_MS
+        process.switches, process.state = process.switches + 1, state_at_reply
+        return False
+
+    checker, detector = HealthChecker(cast(ProcessIdentity, process), probe), _bus_detector()
+    while now_ms < 2 * STARTING_MS_MAX:
+        assert detector.check(**attrs.asdict(await checker.check()), now_ms=now_ms) == ""
+        process.state = "T"

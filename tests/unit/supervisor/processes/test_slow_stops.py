@@ -51,6 +51,9 @@ class _Process:
     def sched_times_ms(self) -> tuple[int, int]:
         return 1, 1
 
+    def context_switches(self) -> int:
+        return 1
+
     def is_runnable(self) -> bool:
         return self.state == "R"
 
