@@ -117,7 +117,7 @@ install() {
     # Without build isolation, cargo always sees the same interpreter and can reuse its build cache.
     # redis-py is for the examples in README.md. With -v, pip streams cargo's output.
     make_venv &&
-        "$python" -m pip install --constraint "$constraints" "setuptools>=77" "setuptools-rust>=1.11" "redis>=5.2" &&
+        "$python" -m pip install --constraint "$constraints" setuptools setuptools-rust redis &&
         "$python" -m pip install --constraint "$constraints" -v --no-build-isolation --editable ".${pip_extra:+[$pip_extra]}" &&
         printf '%s\n%s\n' "$pip_extra" "$state" >"$venv/install.stamp"
 }

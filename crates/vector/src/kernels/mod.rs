@@ -5,7 +5,7 @@
 
 #[cfg(target_arch = "x86_64")]
 mod avx2;
-#[cfg(has_avx512)]
+#[cfg(target_arch = "x86_64")]
 mod avx512;
 #[cfg(all(target_arch = "aarch64", target_endian = "little"))]
 mod neon;
@@ -40,7 +40,7 @@ impl Kernels {
     /// All SIMD kernels that this CPU supports, the fastest first.
     pub(crate) fn supported(element_type: ElementType) -> impl Iterator<Item = Self> {
         let instruction_sets: &[fn(ElementType) -> Option<Self>] = &[
-            #[cfg(has_avx512)]
+            #[cfg(target_arch = "x86_64")]
             avx512::kernels,
             #[cfg(target_arch = "x86_64")]
             avx2::kernels,
