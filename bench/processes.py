@@ -47,7 +47,7 @@ def wait_until_idle(pid: int) -> None:
 def _is_busy(stat_path: Path) -> bool:
     try:
         return stat_path.read_bytes().rpartition(b")")[2].split()[0] in (b"R", b"D")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

@@ -34,7 +34,7 @@ class Row:
     laps: Mapping[str, Sequence[Measurements]]
 
 
-Rows: TypeAlias = Generator[Row, None, None]
+Rows: TypeAlias = Generator[Row]
 Sides: TypeAlias = Mapping[str, Callable[[Batch], int]]
 """The function of each side, which runs a batch and returns its CPU time in nanoseconds."""
 

@@ -1,7 +1,5 @@
 """Wakes the follower when a client requests an immediate heartbeat."""
 
-from __future__ import annotations
-
 import logging
 import os
 import threading

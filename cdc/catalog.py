@@ -1,7 +1,5 @@
 """Reads the definitions of the followed tables. The queries use only catalogs, so they lock no table."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final

@@ -4,8 +4,6 @@ PostgreSQL streams a commit as soon as it is in the WAL, which is before other s
 were deleted at once, a loader could cache the old rows again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A PostgreSQL connection on which every wait has a timeout. It uses libpq directly, as replication must."""
 
-from __future__ import annotations
-
 import re
 import select
 import time

@@ -1,7 +1,5 @@
 """Connection strings, parsed so that no message or traceback shows their passwords."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import re
@@ -44,7 +42,7 @@ class Dsn:
         """Parse a URL or `key=value` pairs. Raises ConfigurationError."""
         try:
             parsed = {name: str(value) for name, value in conninfo_to_dict(text).items()}
-        except (psycopg.Error, UnicodeError):
+        except psycopg.Error, UnicodeError:
             parsed = None  # libpq's message quotes the string, so it must not become the error's context
         if (
             parsed is None

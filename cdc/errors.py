@@ -1,7 +1,5 @@
 """The follower's errors, with one class for each way in which it reacts. Messages contain no secrets."""
 
-from __future__ import annotations
-
 
 class FollowerError(Exception):
     """The follower cannot continue with its current connections. It connects again after a delay."""

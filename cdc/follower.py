@@ -1,7 +1,5 @@
 """Connects to PostgreSQL and runs sessions, one after another, until the process is interrupted."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from typing import Any, Final, NoReturn

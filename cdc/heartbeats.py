@@ -5,8 +5,6 @@ heartbeat's reference time, so it reflects all DDL that the lease will cover. It
 heartbeat's commit, so a replica that has replayed the heartbeat has replayed that DDL.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -3,8 +3,6 @@
 Both steps can block on the application's transactions, so the current stream keeps running meanwhile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading

@@ -1,7 +1,5 @@
 """The follower's options. Parsing them does not require psycopg."""
 
-from __future__ import annotations
-
 import logging
 import stat
 from collections.abc import Iterable, Mapping

@@ -6,8 +6,6 @@ invalidated. Decoding therefore stays correct while the catalog differs from the
 Source: PostgreSQL documentation, "Logical Replication Message Formats" and "Streaming Replication Protocol".
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
@@ -222,7 +220,7 @@ def _add_tags(
                 for prefix, convert in taggers:
                     try:
                         tags.add(prefix + (text if convert is None else convert(text)))
-                    except (ValueError, ArithmeticError):  # the column's type has just changed
+                    except ValueError, ArithmeticError:  # the column's type has just changed
                         return 0
         else:
             offset += 1

@@ -1,7 +1,5 @@
 """Decides from the catalog which tables can be followed, and which SQL is missing. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final

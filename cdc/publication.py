@@ -4,8 +4,6 @@ Followers only add tables, so that overlapping followers with different tables d
 exception is a table whose updates fail because it is published.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

@@ -6,8 +6,6 @@ where the follower left it, the follower no longer extends the lease, but starts
 the generation only if another follower has covered the gap.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Iterable
 from typing import Any, Final

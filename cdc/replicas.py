@@ -1,7 +1,5 @@
 """The standbys that loaders read from, which must replay a commit before its tags are deleted."""
 
-from __future__ import annotations
-
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import ConfigurationError, FollowerError
 from pycluster.cdc.stream import WalHistory, identify_system, parse_lsn

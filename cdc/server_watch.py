@@ -1,7 +1,5 @@
 """Detects conditions that established connections do not show, by opening a new one periodically."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from typing import Final, Self

@@ -1,7 +1,5 @@
 """Finds the primary and its standbys, whose roles a switchover exchanges."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

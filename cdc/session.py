@@ -1,7 +1,5 @@
 """The loop for one gapless sequence of commits: reads them, waits for their visibility, and publishes."""
 
-from __future__ import annotations
-
 import select
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Writes a follower's state to the cache cluster, where `status`, `doctor` and the metrics read it."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import logging
@@ -152,7 +150,7 @@ def _read_reports(client: Cluster[Any], name: str) -> Iterator[tuple[bytes, str,
             try:
                 report = json.loads(value)
                 yield field, report["state"], int(report["reported_ms"])
-            except (ValueError, LookupError, TypeError):
+            except ValueError, LookupError, TypeError:
                 yield field, "stopped", 0  # an unreadable report counts as expired
 
 

@@ -1,7 +1,5 @@
 """The replication connection, with a temporary slot that disappears when the connection does."""
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Callable

@@ -45,7 +45,7 @@ class Recorder:
     """The history that all direct clients share, and their source of unique values."""
 
     history: list[Transaction] = attrs.field(factory=list)
-    _numbers: "itertools.count[int]" = attrs.field(factory=lambda: itertools.count(1), init=False)
+    _numbers: itertools.count[int] = attrs.field(factory=lambda: itertools.count(1), init=False)
 
     def new_value(self) -> str:
         """Return a value that has not been written before."""
@@ -67,7 +67,7 @@ class DirectClient(ABC):
     @staticmethod
     def for_endpoint(
         endpoint: Endpoint, recorder: Recorder, timeout_s: float, access: Access | None
-    ) -> "DirectClient":
+    ) -> DirectClient:
         """Create a client for the endpoint's protocol."""
         kind = MemcachedClient if endpoint.kind is PortKind.MEMCACHED else RespClient
         return kind(endpoint, recorder, timeout_s, access)

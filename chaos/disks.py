@@ -27,7 +27,7 @@ class DiskImage:
     and writeback, but not writes to the page cache.
     """
 
-    def __init__(self, path: Path, file_system: str, volume: "DiskImage | None" = None) -> None:
+    def __init__(self, path: Path, file_system: str, volume: DiskImage | None = None) -> None:
         self._path, self._file_system, self.volume = path, file_system, volume
         self._image = path.with_suffix(".img") if volume is None else volume._path / "disk.img"
 

@@ -82,8 +82,8 @@ class ExactlyOnceWorkload:
 
     def _run(
         self,
-        role: "Callable[[Cluster[str], _ClientKeys], None]",
-        keys: "_ClientKeys",
+        role: Callable[[Cluster[str], _ClientKeys], None],
+        keys: _ClientKeys,
         enter: NamespaceContext,
     ) -> None:
         try:
@@ -96,7 +96,7 @@ class ExactlyOnceWorkload:
         finally:
             keys.has_stopped.set()
 
-    def _write(self, cluster: Cluster[str], keys: "_ClientKeys") -> None:
+    def _write(self, cluster: Cluster[str], keys: _ClientKeys) -> None:
         counter = f"{keys.prefix}:counter"
         while not self._stopping.wait(PAUSE_S) and not keys.has_stopped.is_set():
             count, start_s = 6 * keys.pushed, time.monotonic()
@@ -114,7 +114,7 @@ class ExactlyOnceWorkload:
                 self._expect("a pipeline", pipeline.execute()[1:], [count + 4, count + 5, count + 6], start_s)
             keys.pushed += 1
 
-    def _consume(self, cluster: Cluster[str], keys: "_ClientKeys") -> None:
+    def _consume(self, cluster: Cluster[str], keys: _ClientKeys) -> None:
         popped = 0
         while True:
             is_last = keys.has_stopped.is_set()

@@ -52,7 +52,7 @@ class Host(LocalHost):
     def _launch(self, *options: str) -> None:
         super().start(*options)
 
-    def join(self, other: "Host", *options: str) -> None:
+    def join(self, other: Host, *options: str) -> None:
         """Start this host and join it to the cluster of ``other``. Raises `StartError` on failure."""
         secret = str(other.directory.path / "secret")
         self.start("--join", f"{other.machine.address}:{BUS_PORT}", "--secret-file", secret, *options)
@@ -81,7 +81,7 @@ class Host(LocalHost):
         """Pause all of the host's processes during the block, simulating a paused virtual machine."""
         return paused(*self.machine.processes())
 
-    def start_command(self, *args: str, pass_fds: Sequence[int] = ()) -> "subprocess.Popen[str]":
+    def start_command(self, *args: str, pass_fds: Sequence[int] = ()) -> subprocess.Popen[str]:
         """Start a pycluster command on this host."""
         with self.machine.in_namespace():
             return super().start_command(*args, pass_fds=pass_fds)

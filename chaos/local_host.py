@@ -70,7 +70,7 @@ class LocalHost:
             lifeline.close()
             process.wait()
 
-    def start_command(self, *args: str, pass_fds: Sequence[int] = ()) -> "subprocess.Popen[str]":
+    def start_command(self, *args: str, pass_fds: Sequence[int] = ()) -> subprocess.Popen[str]:
         """Start a pycluster command on the host's directory, unless it has the option ``--from``."""
         command = ["pycluster.supervisor", args[0]] if "--from" in args else self._module_args(args[0])
         return subprocess.Popen(

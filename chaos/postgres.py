@@ -1,7 +1,5 @@
 """A temporary PostgreSQL server on the loopback interface, for tests, chaos runs and benchmarks."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

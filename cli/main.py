@@ -121,7 +121,7 @@ class LazyGroup(click.Group):
         rows = {name: (name.ljust(width), summary_of(_help_stub(name))) for name in COMMANDS}
         write_groups(formatter, rows, COMMAND_GROUPS, other_title="Other commands")
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Return the commands and options that start with `incomplete`."""
         from click.shell_completion import CompletionItem
 
@@ -220,7 +220,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     except (click.ClickException, SupervisorError) as exc:
         _print_error(exc.format_message() if isinstance(exc, click.ClickException) else str(exc))
         sys.exit(STATUS_FAILED)
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         sys.exit(STATUS_INTERRUPTED)
     except OSError as exc:
         # Typically a full or read-only disk, or a process or descriptor limit. A traceback would not help.

@@ -1,7 +1,5 @@
 """Blocking and async clients for clusters and standalone servers, built on a shared sans-I/O core."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pycluster.client.lazy_exports import load_export

@@ -1,7 +1,5 @@
 """The address at which clients reach a node."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 HOST_DEFAULT = "127.0.0.1"

@@ -1,7 +1,5 @@
 """The async client, for trio and asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
 

@@ -1,8 +1,6 @@
 # Generated from async_cluster.py by scripts/generate blocking. Do not edit.
 """The blocking client."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload

@@ -1,7 +1,5 @@
 """Converts a client's constructor arguments, including redis-py's names, to seed addresses and options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The measured time to connect, which distinguishes a slow network from a silent host."""
 
-from __future__ import annotations
-
 import attrs
 
 

@@ -31,8 +31,6 @@
     └── PipelineError               the first error of a pipeline, with all its results
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 

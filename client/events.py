@@ -1,7 +1,5 @@
 """Events passed to the ``on_event`` callback: redirects, retries, reconnections and stale hits."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import attrs

@@ -8,8 +8,6 @@ The lock of a module that is being imported cannot be replaced, so client calls 
 :func:`defer_forks`.
 """
 
-from __future__ import annotations
-
 import _thread
 import contextlib
 import importlib

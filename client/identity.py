@@ -1,7 +1,5 @@
 """``repr`` and pickle support for clients."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

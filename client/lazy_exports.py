@@ -1,7 +1,5 @@
 """Lets a package export names whose modules are imported on first use."""
 
-from __future__ import annotations
-
 import importlib.util
 from collections.abc import Mapping
 from typing import Any

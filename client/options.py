@@ -1,7 +1,5 @@
 """Client settings."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict

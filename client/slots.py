@@ -1,7 +1,5 @@
 """Computes the hash slots of keys."""
 
-from __future__ import annotations
-
 from binascii import crc_hqx
 from collections.abc import Sequence
 from functools import lru_cache

@@ -7,8 +7,6 @@ Silence is the sum of the planned lengths of waits that found no data. A suspens
 short wait, even if it stops the node too.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import attrs

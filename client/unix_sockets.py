@@ -5,8 +5,6 @@ process, for example in a container. The client therefore checks the listener's 
 authenticates, and verifies the node's identity before it sends application commands.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

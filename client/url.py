@@ -1,7 +1,5 @@
 """Parses ``redis://`` URLs into seed addresses and client settings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from typing import Any, Final

@@ -27,7 +27,7 @@ class ReplicationPosition:
     replication_id: str
     offset: int
 
-    def is_ahead_of(self, other: "ReplicationPosition") -> bool:
+    def is_ahead_of(self, other: ReplicationPosition) -> bool:
         """Whether this position is ahead of `other`, so that continuing from it loses fewer writes."""
         if self.replication_id == other.replication_id:
             return self.offset > other.offset

@@ -177,7 +177,7 @@ def _down_reason(view: ClusterView, require_full_coverage: bool) -> str | None:
     return None
 
 
-def _to_little_endian_bytes(numbers: "array[int]") -> bytes:
+def _to_little_endian_bytes(numbers: array[int]) -> bytes:
     if array("H", [1]).tobytes() != b"\x01\x00":
         numbers.byteswap()
     return numbers.tobytes()

@@ -37,13 +37,13 @@ class UnknownNodeError(LookupError):
         self.node_id = node_id
 
 
-def is_hex_id(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
+def is_hex_id(_instance: object, attribute: attrs.Attribute[Any], value: object) -> None:
     """An attrs validator for ids, which are 40 lower-case hexadecimal digits."""
     if not isinstance(value, str) or not _HEX_ID_PATTERN.fullmatch(value):
         raise ValueError(f"{attribute.name} must be 40 hexadecimal digits, not {value!r:.60}")
 
 
-def is_host(_instance: object, attribute: "attrs.Attribute[Any]", value: object) -> None:
+def is_host(_instance: object, attribute: attrs.Attribute[Any], value: object) -> None:
     """An attrs validator for a host name or address without spaces. Empty means all interfaces."""
     if (
         not isinstance(value, str)
@@ -251,7 +251,7 @@ class ClusterView:
         return MappingProxyType(shards)
 
     @cached_property
-    def sharded(self) -> "ClusterView":
+    def sharded(self) -> ClusterView:
         """The view that cluster clients see, which omits the nodes behind plain ports."""
         nodes = tuple(node for node in self.nodes if not node.plain_port)
         return self if len(nodes) == len(self.nodes) else attrs.evolve(self, nodes=nodes)
@@ -304,7 +304,7 @@ class ClusterView:
         covered = sum(node.slot_count for node in self.slot_owners if node.health is not Health.FAIL)
         return covered == SLOT_COUNT
 
-    def with_node(self, record: NodeRecord) -> "ClusterView":
+    def with_node(self, record: NodeRecord) -> ClusterView:
         """Return the next view version with one node's record replaced. Raises `UnknownNodeError` for a new
         id.
         """

@@ -89,7 +89,7 @@ class PackedRecord(abc.ABC):
 
     @classmethod
     @abc.abstractmethod
-    def unpack(cls, packed: bytes) -> "PackedRecord":
+    def unpack(cls, packed: bytes) -> PackedRecord:
         """Decode the result of `pack`. Raises `ValueError` or `TypeError` for invalid input."""
 
 

@@ -10,6 +10,6 @@ if TYPE_CHECKING:
 
 
 @cache
-def facts_by_name() -> "dict[str, SettingFacts]":
+def facts_by_name() -> dict[str, SettingFacts]:
     """Return the metadata of all settings by name, including aliases."""
     return {name: info for info in settings() for name in (info["name"], *info["aliases"])}

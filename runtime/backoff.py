@@ -17,7 +17,7 @@ def backoff_delay(initial: Delay, maximum: Delay, step: int, factor: Delay = 2) 
     return min(delay, maximum)
 
 
-def jittered(delay: float, rng: "random.Random") -> float:
+def jittered(delay: float, rng: random.Random) -> float:
     """Return 50 to 100 % of `delay`, so that peers that failed together do not retry together."""
     return delay * (0.5 + rng.random() / 2)
 

@@ -4,8 +4,6 @@ The CA key is derived from the cluster secret, so every host has it. A joining h
 on its first connection, and losing a host never loses the key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Finds every certificate whose expiry would break TLS: the host's own, their issuers and the trusted CAs."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Iterator, Sequence
@@ -45,7 +43,7 @@ class Certificate:
             self.parsed.verify_directly_issued_by(issuer.parsed)
         except exceptions.InvalidSignature:
             return False
-        except (ValueError, TypeError, exceptions.UnsupportedAlgorithm):
+        except ValueError, TypeError, exceptions.UnsupportedAlgorithm:
             # The names differ, or the library cannot check this kind of signature.
             return self.parsed.issuer == issuer.parsed.subject
         return True

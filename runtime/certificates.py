@@ -1,7 +1,6 @@
 """Builds TLS contexts for inter-host links from Redis's ``tls-*`` settings, and validates the files."""
 
 # Annotations are not evaluated, so the fork server does not have to import ssl.
-from __future__ import annotations
 
 import codecs
 import ipaddress

@@ -37,7 +37,7 @@ def unix_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def new_rng() -> "random.Random":
+def new_rng() -> random.Random:
     """Return a generator seeded by the OS, for jitter and sampling. Not cryptographically secure."""
     # Imported lazily to keep server startup fast.
     import random

@@ -16,7 +16,7 @@ CATCH_UP_POLLS = 500
 FSYNC_POLLS = 250
 """If the AOF has not been fsynced after this many polls, it is rewritten."""
 
-Steps = Generator[tuple[str, ...] | None, str, None]
+Steps = Generator[tuple[str, ...] | None, str]
 """Yields a command, or None to sleep for `POLL_INTERVAL_S`. Receives the reply as text: the last element of
 an array, or an error with a leading `-`.
 """

@@ -130,7 +130,7 @@ class FrameStream:
         """Close the underlying stream. Idempotent."""
         await self._stream.aclose()
 
-    async def __aenter__(self) -> "FrameStream":
+    async def __aenter__(self) -> FrameStream:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:

@@ -28,7 +28,7 @@ def secrets_of(secret: str) -> list[str]:
     return secret.split("\n")
 
 
-def new_login(secret: str) -> "MemberLogin":
+def new_login(secret: str) -> MemberLogin:
     """Start a login with a fresh nonce, for a new connection."""
     return MemberLogin(secret, clock.new_secret())
 

@@ -99,7 +99,7 @@ class OwnCertificate:
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
         try:
             key = read_key(files["tls-key-file"].read_bytes())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             key = new_key()
             replace_file(files["tls-key-file"], key_to_pem(key), mode=0o600)
         not_before = datetime.fromtimestamp(now_ms // 1_000, UTC) - timedelta(seconds=VALID_BEFORE_ISSUE_S)
@@ -112,7 +112,7 @@ class OwnCertificate:
         certificate, key = self.folder / AUTHORITY_CERTIFICATE, self.folder / AUTHORITY_KEY
         try:
             authority = CertificateAuthority.from_pem(key.read_bytes())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             authority = CertificateAuthority.from_secret(self.secret)
             replace_file(key, authority.key_pem, mode=0o600)
         if not (certificate.exists() and authority.is_own_certificate(certificate.read_bytes())):

@@ -45,7 +45,7 @@ class LeasePage:
         except OSError:
             return False
 
-    def copy_from(self, other: "LeasePage") -> None:
+    def copy_from(self, other: LeasePage) -> None:
         """Take over the contents of another page."""
         self._memory[:] = other._memory[:]
 

@@ -79,7 +79,7 @@ def _proposed_record(line: str, cluster_map: ClusterMap | None) -> FailoverRecor
         record = parse_record(json.dumps(fields["record"]))
         version, epoch, run_id = int(fields["version"]), int(fields["config_epoch"]), fields["run_id"]
         shard = None if cluster_map is None else cluster_map.shards_by_id.get(fields["shard_id"])
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         log.warning("skipped a corrupt line in the proposed failovers: %.80s", line)
         return None
     if record is not None and cluster_map is not None and cluster_map.version >= version:

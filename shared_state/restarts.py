@@ -63,7 +63,7 @@ def _parse_entries(lines: Iterable[str], kind: type[Entry]) -> list[Entry]:
         try:
             fields = json.loads(line)
             found.append(kind(**{name: fields[name] for name in attrs.fields_dict(kind)}))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             # Skip other kinds of record, and lines that were truncated by a crash.
             continue
     return found

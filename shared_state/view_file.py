@@ -62,5 +62,5 @@ def _load(directory: Path) -> dict[str, Any] | None:
         digest, body = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:]
         is_intact = digest == hashlib.blake2b(body, digest_size=_DIGEST_BYTES).digest()
         return decode_body(body) if is_intact else None
-    except (OSError, FrameError):
+    except OSError, FrameError:
         return None

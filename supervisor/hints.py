@@ -41,7 +41,7 @@ def plain_port_url(host: str, plain_port: int, *, tls: bool = False) -> str:
     return f"redis{'s' if tls else ''}://{url_host(host)}:{plain_port}/0"
 
 
-def memcached_address(host: str, memcached_port: "MemcachedPort") -> str:
+def memcached_address(host: str, memcached_port: MemcachedPort) -> str:
     """Describe the address of a memcached port and, if it shares a plain port's data, the database."""
     detail = (
         ""
@@ -51,7 +51,7 @@ def memcached_address(host: str, memcached_port: "MemcachedPort") -> str:
     return f"memcached {url_host(host)}:{memcached_port.port}{detail}"
 
 
-def proxy_address(host: str, port: "ProxyPort", *, tls: bool = False) -> str:
+def proxy_address(host: str, port: ProxyPort, *, tls: bool = False) -> str:
     """Describe the address of a proxy port, its data and its options."""
     address = f"{url_host(host)}:{port.port}"
     data = f"the data of port {port.plain_port}" if port.plain_port else "all shards"
@@ -69,7 +69,7 @@ def url_host(host: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
-def down_warning(config: "ClusterConfig") -> str:
+def down_warning(config: ClusterConfig) -> str:
     """Return the suffix for any advice to run `down`; empty if `down` saves the data."""
     is_saved = config.has_persistence or config.is_persistence_implicitly_off or not config.nodes
     return "" if is_saved else " (persistence is off, so stopping loses all data that only this host has)"
@@ -83,7 +83,7 @@ def save_points_hint(path: Path) -> str:
     )
 
 
-def ack_replicas_warnings(config: "ClusterConfig", replicas: int) -> list[str]:
+def ack_replicas_warnings(config: ClusterConfig, replicas: int) -> list[str]:
     """Warn if acknowledged writes need all of a primary's `replicas`, or more than it has."""
     if config.settings.get("consistency") != "acknowledged":
         return []

@@ -35,7 +35,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 @pytest.fixture(scope="session")
-def pycluster_session_server(pytestconfig: pytest.Config) -> "Iterator[LocalServer]":
+def pycluster_session_server(pytestconfig: pytest.Config) -> Iterator[LocalServer]:
     """A standalone node shared by the whole session. It keeps the data of earlier tests."""
     from pycluster.supervisor.testing.local_server import LocalServer
 
@@ -45,27 +45,27 @@ def pycluster_session_server(pytestconfig: pytest.Config) -> "Iterator[LocalServ
 
 
 @pytest.fixture
-def pycluster_server(pycluster_session_server: "LocalServer") -> "LocalServer":
+def pycluster_server(pycluster_session_server: LocalServer) -> LocalServer:
     """The session's standalone node, flushed before the test."""
     pycluster_session_server.empty()
     return pycluster_session_server
 
 
 @pytest.fixture
-def pycluster_server_url(pycluster_server: "LocalServer") -> str:
+def pycluster_server_url(pycluster_server: LocalServer) -> str:
     """The URL of the session's standalone node, as `redis://HOST:PORT`."""
     return pycluster_server.url
 
 
 @pytest.fixture(scope="session")
-def pycluster_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
+def pycluster_cluster(pytestconfig: pytest.Config) -> Iterator[LocalCluster]:
     """A running cluster shared by the whole session."""
     with _sized_cluster(pytestconfig) as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="session")
-def pycluster_ports_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
+def pycluster_ports_cluster(pytestconfig: pytest.Config) -> Iterator[LocalCluster]:
     """A running cluster with a Redis port and a cache port, shared by the whole session. It keeps earlier
     tests' data.
     """
@@ -74,28 +74,28 @@ def pycluster_ports_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalClust
 
 
 @pytest.fixture
-def pycluster_redis_url(pycluster_ports_cluster: "LocalCluster") -> str:
+def pycluster_redis_url(pycluster_ports_cluster: LocalCluster) -> str:
     """The URL of the Redis port of `pycluster_ports_cluster`, which is flushed before the test."""
     _flush(pycluster_ports_cluster.redis_address)
     return pycluster_ports_cluster.redis_url
 
 
 @pytest.fixture
-def pycluster_cache_url(pycluster_ports_cluster: "LocalCluster") -> str:
+def pycluster_cache_url(pycluster_ports_cluster: LocalCluster) -> str:
     """The URL of the cache port of `pycluster_ports_cluster`, which is flushed before the test."""
     _flush(pycluster_ports_cluster.cache_address)
     return pycluster_ports_cluster.cache_url
 
 
 @pytest.fixture(scope="session")
-def pycluster_proxy_cluster(pytestconfig: pytest.Config) -> "Iterator[LocalCluster]":
+def pycluster_proxy_cluster(pytestconfig: pytest.Config) -> Iterator[LocalCluster]:
     """A running cluster with a proxy port, shared by the whole session. It keeps earlier tests' data."""
     with _sized_cluster(pytestconfig, proxy_port=0) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def pycluster_proxy_url(pycluster_proxy_cluster: "LocalCluster") -> str:
+def pycluster_proxy_url(pycluster_proxy_cluster: LocalCluster) -> str:
     """The URL that serves `pycluster_proxy_cluster` as one server, which is flushed before the test."""
     _flush(pycluster_proxy_cluster.proxy_address)
     return pycluster_proxy_cluster.proxy_url
@@ -109,7 +109,7 @@ def _flush(address: tuple[str, int]) -> None:
         pytest.fail(f"cannot flush the cluster: {reply}")
 
 
-def _sized_cluster(config: pytest.Config, **ports: Any) -> "LocalCluster":
+def _sized_cluster(config: pytest.Config, **ports: Any) -> LocalCluster:
     from pycluster.supervisor.testing.local_cluster import LocalCluster
 
     nodes, replicas = int(config.getini("pycluster_nodes")), int(config.getini("pycluster_replicas"))
@@ -117,12 +117,12 @@ def _sized_cluster(config: pytest.Config, **ports: Any) -> "LocalCluster":
 
 
 @pytest.fixture
-def pycluster_address(pycluster_cluster: "LocalCluster") -> tuple[str, int]:
+def pycluster_address(pycluster_cluster: LocalCluster) -> tuple[str, int]:
     """The host and port of one node of the session's cluster."""
     return pycluster_cluster.address
 
 
 @pytest.fixture
-def pycluster_url(pycluster_cluster: "LocalCluster") -> str:
+def pycluster_url(pycluster_cluster: LocalCluster) -> str:
     """The URL of one node of the session's cluster, as `redis://HOST:PORT`."""
     return pycluster_cluster.url

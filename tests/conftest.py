@@ -49,7 +49,7 @@ def pytest_report_header() -> str:
     return f"seed: {SEED}"
 
 
-def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the command that repeats each failed test with this run's seed and input sizes."""
     reports = [*terminalreporter.stats.get("failed", ()), *terminalreporter.stats.get("error", ())]
     if reports:

@@ -49,7 +49,7 @@ class VerificationResult:
     compared_values: int
     recopied_keys: int
 
-    def __add__(self, other: "VerificationResult") -> "VerificationResult":
+    def __add__(self, other: VerificationResult) -> VerificationResult:
         return VerificationResult(
             keys=self.keys + other.keys,
             compared_values=self.compared_values + other.compared_values,

@@ -81,7 +81,7 @@ class DirectAddresses:
         return {alias: direct.pop() for alias, direct in found.items() if len(direct) == 1}
 
 
-def direct_address(config: ClusterConfig, node: "NodeRecord | MemberRecord") -> HostPort:
+def direct_address(config: ClusterConfig, node: NodeRecord | MemberRecord) -> HostPort:
     """Return the address that `locate_node` selects for a node."""
     from pycluster.supervisor.monitoring.sample import locate_node
 
@@ -95,7 +95,7 @@ def _aliases(host: str, port: int, announced: AnnouncedAddress) -> list[HostPort
     return [(name, number) for name in hosts if name for number in ports if number]
 
 
-def _query_nodes(bus_socket: Path) -> list["NodeRecord"]:
+def _query_nodes(bus_socket: Path) -> list[NodeRecord]:
     """Return the nodes of all hosts, or an empty list if the bus does not respond."""
     from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
     from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus

@@ -87,7 +87,7 @@ def shards_target_warning(path: Path) -> str:
     )
 
 
-def shard_address(directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int) -> tuple[str, int]:
+def shard_address(directory: ClusterDirectory, config: ClusterConfig, plain_port: int) -> tuple[str, int]:
     """Return the host and port at which the primary of a shard without slots accepts the cluster secret."""
     if plain_port in config.port_numbers("redis", "memcached"):
         # No node serves the Redis protocol at these ports.
@@ -126,14 +126,14 @@ def current_primaries(path: Path, plain_port: int) -> list[tuple[str, int]]:
     return list(_primary_addresses(*open_cluster(path), plain_port))
 
 
-def _client_settings(directory: "ClusterDirectory", config: "ClusterConfig") -> dict[str, Any]:
+def _client_settings(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, Any]:
     from pycluster.supervisor.monitoring.connections.probe import client_options
     from pycluster.transfer.direct_addresses import DirectAddresses
 
     return {**client_options(config), "address_remap": DirectAddresses(directory, config)}
 
 
-def _wait_for_lease(directory: "ClusterDirectory") -> None:
+def _wait_for_lease(directory: ClusterDirectory) -> None:
     from pycluster.supervisor.diagnostics.hosts import lease_problem
     from pycluster.transfer.freshness import RETRY_DELAY_S, WAIT_TIMEOUT_MS
 
@@ -143,9 +143,7 @@ def _wait_for_lease(directory: "ClusterDirectory") -> None:
     raise StaleDataError("this host", f"it has no lease. {reason}")
 
 
-def _primary_address(
-    directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int
-) -> tuple[str, int]:
+def _primary_address(directory: ClusterDirectory, config: ClusterConfig, plain_port: int) -> tuple[str, int]:
     """Return the host and node port of the primary of the shard behind `plain_port`."""
     if (address := next(_primary_addresses(directory, config, plain_port), None)) is None:
         raise _no_shard_error(directory, plain_port)
@@ -153,7 +151,7 @@ def _primary_address(
 
 
 def _primary_addresses(
-    directory: "ClusterDirectory", config: "ClusterConfig", plain_port: int
+    directory: ClusterDirectory, config: ClusterConfig, plain_port: int
 ) -> Iterator[tuple[str, int]]:
     from pycluster.supervisor.directory.bus_state import load_cluster_map
     from pycluster.transfer.direct_addresses import direct_address
@@ -164,7 +162,7 @@ def _primary_addresses(
             yield direct_address(config, cluster_map.addressed_member(shard.primary_id))
 
 
-def _no_shard_error(directory: "ClusterDirectory", plain_port: int) -> SupervisorError:
+def _no_shard_error(directory: ClusterDirectory, plain_port: int) -> SupervisorError:
     return SupervisorError(
         f"port {plain_port} has no shard: try again if it is being opened or closed; if its hosts were lost, "
         f"recreate it with `{format_command('recover', directory.path)}`"
@@ -221,7 +219,7 @@ def translate_tls_file_errors(side: str) -> Iterator[None]:
 
 
 @contextmanager
-def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> Iterator["Cluster[bytes]"]:
+def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> Iterator[Cluster[bytes]]:
     """Connect a blocking client to an endpoint. ``extra_settings`` holds additional client settings.
 
     Raises:

@@ -52,7 +52,7 @@ class Position:
         """Read the position of a primary or replica from its `INFO replication` fields."""
         return cls(info_map.get("master_replid", ""), int(info_map.get("master_repl_offset", 0)))
 
-    def includes(self, other: "Position") -> bool:
+    def includes(self, other: Position) -> bool:
         """True if data at this position contains every write up to `other`."""
         return self.replication_id == other.replication_id and self.offset >= other.offset
 
@@ -176,7 +176,7 @@ class FreshnessVerifier:
                 raise StaleDataError(primary, f"its replica {replica} has gone through a failover")
 
     @contextmanager
-    def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator["QueriedNode"]:
+    def _connect(self, address: Address, timeout_ms: int = TIMEOUT_MS) -> Iterator[QueriedNode]:
         # One connection for all queries: behind a plain port, a second connection could reach a different
         # node.
         with closing(self._open(address, timeout_ms)) as connection:

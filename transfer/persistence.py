@@ -79,7 +79,7 @@ class TargetPersister:
         for server in tuple(self._servers.values()):
             server.connection.close()
 
-    def _connect(self, address: Address, timeout_ms: int) -> "_Server":
+    def _connect(self, address: Address, timeout_ms: int) -> _Server:
         if address not in self._servers:
             deadline_ms = clock.monotonic_ms() + timeout_ms
             self._servers[address] = _Server(Connection.open(address, self._options, deadline_ms=deadline_ms))

@@ -45,7 +45,7 @@ class PreparedCheck(FreshnessVerifier):
             list(pool.map(_Pipeline.prefetch, tuple(self._pipelines.values())))
         try:
             self._check(self)
-        except (StaleDataError, ClusterError):
+        except StaleDataError, ClusterError:
             verify(self._options, self._check)
 
     def close(self) -> None:

@@ -162,7 +162,7 @@ def _resolve(address: Address) -> set[tuple[str, int]]:
     """Return the IP addresses of a host, each with the port; empty if the name cannot be resolved."""
     try:
         found = socket.getaddrinfo(address.host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()
     return {(str(socket_address[0]), address.port) for *_kind, socket_address in found}
 

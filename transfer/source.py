@@ -54,7 +54,7 @@ class Batch:
     size_bytes: int = 0
     """The size of the items in the replication stream."""
 
-    def merged_with(self, other: "Batch") -> "Batch":
+    def merged_with(self, other: Batch) -> Batch:
         """Merge this batch with the next one."""
         return attrs.evolve(
             other, items=[*self.items, *other.items], size_bytes=self.size_bytes + other.size_bytes

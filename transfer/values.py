@@ -49,7 +49,7 @@ class ValueSample:
     part: Any = None
     count: int = ELEMENTS_MAX
 
-    def matches(self, other: "ValueSample") -> bool:
+    def matches(self, other: ValueSample) -> bool:
         """Return whether the two samples are consistent with equal values."""
         if self.kind == other.kind:
             same_persistence = (self.ttl_ms < 0) == (other.ttl_ms < 0)

@@ -1,7 +1,5 @@
 """Request traces for comparing caches, generated from a seed or read from a user's file."""
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections import defaultdict

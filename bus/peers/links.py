@@ -145,7 +145,7 @@ class PeerLinks:
         except (PeerError, OSError) as exc:
             return isinstance(exc, ReplacedHostError)
 
-    async def _maintain_link(self, host_id: HostId, link: "_Link") -> None:
+    async def _maintain_link(self, host_id: HostId, link: _Link) -> None:
         """Send to one host, reconnecting with exponential backoff, for as long as its address is known."""
         backoff = ExponentialBackoff(RECONNECT_DELAY_MIN_MS, RECONNECT_DELAY_MAX_MS)
         reasons: deque[str] = deque(maxlen=REMEMBERED_REASONS_MAX)

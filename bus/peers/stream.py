@@ -175,7 +175,7 @@ class PeerStream:
         """Close the connection. Idempotent."""
         await self._stream.aclose()
 
-    async def __aenter__(self) -> "PeerStream":
+    async def __aenter__(self) -> PeerStream:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:

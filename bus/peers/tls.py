@@ -5,7 +5,6 @@ the connection.
 """
 
 # Postpone the evaluation of annotations, so that the fork server does not have to import `ssl`.
-from __future__ import annotations
 
 import socket
 import ssl
@@ -156,7 +155,7 @@ class TlsStream(trio.abc.Stream):
             except ssl.SSLWantReadError:
                 # Any pending TLS protocol output is flushed with the next send.
                 await self._fill_incoming()
-            except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+            except ssl.SSLZeroReturnError, ssl.SSLEOFError:
                 return b""
             except ssl.SSLError as exc:
                 raise PeerError(_describe_tls_error(exc)) from exc

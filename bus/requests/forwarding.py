@@ -136,7 +136,7 @@ class RequestForwarder:
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                     problem = f"{COORDINATOR_UNREACHABLE_ERROR}: {exc}"
             await self._send(_error_reply(message, number, problem))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             # The requester has disconnected. Its session detects that separately.
             pass
         finally:

@@ -67,7 +67,7 @@ class RequestHandler:
         assert self._tasks is not None, "run() must be started before a session is opened"
         return self._tasks
 
-    def open_session(self, send: Callable[[object], Awaitable[None]]) -> "Session":
+    def open_session(self, send: Callable[[object], Awaitable[None]]) -> Session:
         """Open a session that replies through ``send``. The caller must close it when the connection ends."""
         return Session(self.runner, self._members, self.tasks, send, self.versions)
 
@@ -126,7 +126,7 @@ class Session:
                         problem = await self._commit_changes(request)
                 version = self._runner.host.cluster_map.version
                 await self._send(RequestDone(request_id=request.request_id, problem=problem, version=version))
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 # The requester has disconnected. The receiving task also detects that and closes this
                 # session.
                 pass

@@ -40,7 +40,7 @@ class SourceDatabase:
     def __exit__(self, *exc_info: object) -> None:
         self._running.close()
 
-    def connect(self) -> "psycopg.Connection[Any]":
+    def connect(self) -> psycopg.Connection[Any]:
         """Connect to the primary in autocommit mode. Raises `psycopg.OperationalError`."""
         import psycopg
 

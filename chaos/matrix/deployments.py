@@ -94,7 +94,7 @@ class Profile:
     is_full_cache: bool = False
     is_container: bool = False
 
-    def compressed(self) -> "Profile":
+    def compressed(self) -> Profile:
         """Return this profile as a small cache with value compression. Its files hold uncompressed values."""
         cache = ("--maxmemory", str(COMPRESSED_MAXMEMORY_BYTES), "--maxmemory-policy", "allkeys-lru")
         return attrs.evolve(
@@ -104,7 +104,7 @@ class Profile:
             disk_mb=256,
         )
 
-    def full_cache(self) -> "Profile":
+    def full_cache(self) -> Profile:
         """Return this profile as a cache that is large compared with the noise in a process's memory."""
         cache = ("--maxmemory", str(FULL_MAXMEMORY_BYTES), "--maxmemory-policy", "allkeys-s3fifo")
         # The values are zeros. If they were compressed, a snapshot that is held in memory would not show.

@@ -124,6 +124,6 @@ def anonymous_bytes(pid: int) -> int:
     """Return the resident memory that the kernel cannot reclaim, or 0 if the process has exited."""
     try:
         _size, resident, file_backed, *_ = map(int, Path(f"/proc/{pid}/statm").read_text().split())
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return 0
     return (resident - file_backed) * resource.getpagesize()

@@ -30,7 +30,7 @@ HEALTH_INTERVAL_S = 0.15
 
 def run_matrix(
     selection: Selection, capabilities: Capabilities, seed: int, logs: Path | None = None
-) -> Generator[tuple[str, dict[Cell, Result]], None, None]:
+) -> Generator[tuple[str, dict[Cell, Result]]]:
     """Yield each event with the results of its cells.
 
     A cluster is replaced if it has zones, has rebooted or has not recovered, or if the next event needs

@@ -74,7 +74,7 @@ def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
-    def build_change(common: "ClusterSettings") -> ChangeSettings:
+    def build_change(common: ClusterSettings) -> ChangeSettings:
         users = new_rules(config.with_cluster_wide_settings(common))
         given = {USER_SETTING_PREFIX + name: rules for name, rules in users.items()}
         return ChangeSettings(since=common.version, given=given)
@@ -119,7 +119,7 @@ def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
         raise SupervisorError(f"unknown user {join_truncated(missing)}")
 
 
-def _format_user(user: "ObservedSetting") -> str:
+def _format_user(user: ObservedSetting) -> str:
     """Format the user's rules, and name the nodes on which they differ."""
     if not user.value:
         return f"{next(iter(user.others.values()))}  (only on {join_truncated([*user.others])})"

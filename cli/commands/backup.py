@@ -113,12 +113,12 @@ def backup(
 
 
 def _write_backup(
-    clients: Mapping[int, "SourceClient"],
-    config: "ClusterConfig | None",
-    writer: "BackupWriter",
+    clients: Mapping[int, SourceClient],
+    config: ClusterConfig | None,
+    writer: BackupWriter,
     source: str,
     requires_sentinel: bool,
-) -> "Manifest":
+) -> Manifest:
     """Write the backup and return its manifest. `config` is None for a source that is given by its URL.
 
     `clients` is keyed by plain port. Port 0 stands for the sharded keyspace.

@@ -152,7 +152,7 @@ def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
     return CheckResult([table for table in tables if table.row_count], json_fields, not bad, verdict)
 
 
-def _position_fields(position: "ReplicationPosition | None") -> JsonObject | None:
+def _position_fields(position: ReplicationPosition | None) -> JsonObject | None:
     """Convert the replication position stored in a file to JSON fields."""
     if position is None:
         return None
@@ -160,7 +160,7 @@ def _position_fields(position: "ReplicationPosition | None") -> JsonObject | Non
     return {"version": version, "history": history, "offset": offset, "shard": shard_id}
 
 
-def _position_table(position: "ReplicationPosition | None") -> Table:
+def _position_table(position: ReplicationPosition | None) -> Table:
     rows = _position_fields(position) or {}
     labels = {"version": "shard version", "history": "replication ID", "shard": "shard ID"}
     return _table(
@@ -192,7 +192,7 @@ def _check_file(path: Path, *, fix: bool) -> CheckResult:
     raise InputError(f"{path} is neither an RDB file nor an append-only file: unrecognized header")
 
 
-def _checksum_status(report: "RdbReport") -> str:
+def _checksum_status(report: RdbReport) -> str:
     if report["damage"] is not None:
         return "not checked" if "checksum" not in report["damage"][1] else "mismatch"
     return "valid" if report["has_checksum"] else "none"

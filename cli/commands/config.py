@@ -129,7 +129,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
     given, names = normalize_units(given), [_canonical_name(name) for name in to_unset]
     before: dict[str, str] = {}
 
-    def build_change(common: "ClusterSettings") -> "ChangeSettings":
+    def build_change(common: ClusterSettings) -> ChangeSettings:
         entries = (each for each in common.entries if not each.name.startswith(USER_SETTING_PREFIX))
         before.update({each.name: each.value for each in entries})
         known = names_of_settings(before)
@@ -185,7 +185,7 @@ def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -
         raise SupervisorError(f"no setting matches {join_truncated(patterns)}")
 
 
-def _format_sources(nodes: Mapping[str, "ExplainedValue"]) -> list[str]:
+def _format_sources(nodes: Mapping[str, ExplainedValue]) -> list[str]:
     """Format one line for each combination of value and source, with the nodes that have it."""
     groups: dict[ExplainedValue, list[str]] = {}
     for node, each in nodes.items():
@@ -195,7 +195,7 @@ def _format_sources(nodes: Mapping[str, "ExplainedValue"]) -> list[str]:
     ]
 
 
-def _format_setting(setting: "ObservedSetting") -> str:
+def _format_setting(setting: ObservedSetting) -> str:
     """Format a setting's value, whether it is cluster-wide, and the nodes on which it differs."""
     by_value: dict[str, list[str]] = {}
     for node, value in setting.others.items():

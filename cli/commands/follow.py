@@ -158,14 +158,14 @@ def _log_and_exit(error: Exception, status: int) -> NoReturn:
     sys.exit(status)
 
 
-def _follow(client: "Cluster[bytes]", options: "FollowerOptions") -> None:
+def _follow(client: Cluster[bytes], options: FollowerOptions) -> None:
     from pycluster.cdc.follower import Follower
 
     with contextlib.suppress(KeyboardInterrupt):
         Follower(client, options).run()
 
 
-def _check(options: "FollowerOptions") -> None:
+def _check(options: FollowerOptions) -> None:
     from pycluster.cdc.follower import check
     from pycluster.cdc.plan import describe
 
@@ -177,7 +177,7 @@ def _check(options: "FollowerOptions") -> None:
     click.echo(f"{options.database.name} is ready to be followed")
 
 
-def _forget(client: "Cluster[bytes]", name: str) -> None:
+def _forget(client: Cluster[bytes], name: str) -> None:
     from pycluster.cdc.status import forget
     from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 
@@ -197,7 +197,7 @@ def _parse_options(
     schemas: Sequence[str],
     name: str | None,
     partitions: int,
-) -> "FollowerOptions":
+) -> FollowerOptions:
     from pycluster.cdc.options import FollowerOptions, parse_scope, read_dsn_file, split_dsn_lines
     from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 
@@ -232,7 +232,7 @@ def _parse_options(
     )
 
 
-def _connect_to_cache(path: Path, url: str | None) -> "Cluster[bytes]":
+def _connect_to_cache(path: Path, url: str | None) -> Cluster[bytes]:
     """Return a client. An unreachable cluster is not an error, but a rejected login is."""
     from pycluster.cli.shell.command import url_endpoint
     from pycluster.client import Cluster

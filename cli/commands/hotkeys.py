@@ -76,7 +76,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
         click.echo(escape_line(line), err=True)
 
 
-def format_table(keys: Sequence["ClusterKey"], *, width: int | None) -> list[str]:
+def format_table(keys: Sequence[ClusterKey], *, width: int | None) -> list[str]:
     """Format the keys as a table, truncating names to fit `width` if it is given."""
     from pycluster.supervisor.metrics.stats.overview import format_number
 
@@ -110,7 +110,7 @@ def format_key_table(
     ]
 
 
-def _format_key_location(each: "ClusterKey") -> str:
+def _format_key_location(each: ClusterKey) -> str:
     """Format a key's slot, or its plain port and database."""
     if not each.plain_port:
         return str(each.key.slot)

@@ -129,7 +129,7 @@ def import_command(
 
 
 def _import_to_plain_port(
-    source: str, password: str | None, target: str | None, path: Path, plain_port: int, options: "ImportPlan"
+    source: str, password: str | None, target: str | None, path: Path, plain_port: int, options: ImportPlan
 ) -> None:
     """Import an entire standalone server into a Redis port or a plain port."""
     from pycluster.transfer.direct_addresses import DirectAddresses
@@ -187,7 +187,7 @@ def _wait_for_interrupt() -> None:
     trio.run(wait)
 
 
-async def _run(endpoints: tuple[Endpoint, Endpoint], plan: "ImportPlan") -> None:
+async def _run(endpoints: tuple[Endpoint, Endpoint], plan: ImportPlan) -> None:
     import trio
 
     from pycluster.client import ClusterError

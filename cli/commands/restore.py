@@ -180,7 +180,7 @@ def restore(
 
 
 def _check_skipped_indexes(
-    backup: "Backup", selected: Sequence["DataSet"], restored: Sequence["DataSet"], path: Path
+    backup: Backup, selected: Sequence[DataSet], restored: Sequence[DataSet], path: Path
 ) -> None:
     """Raise InputError if a data set without keys has search indexes, but no target."""
     from pycluster.transfer.backup.targets import missing_target_message
@@ -191,14 +191,14 @@ def _check_skipped_indexes(
         raise InputError(missing_target_message(data, format_command("up", path)))
 
 
-def _verify_backup(backup: "Backup") -> None:
+def _verify_backup(backup: Backup) -> None:
     """Verify the backup's checksums before anything changes. Raises BackupError."""
     total_bytes = sum(part.size_bytes for data in backup.manifest.data for part in data.parts)
     with create_progress("checking") as progress:
         backup.check(lambda done_bytes: progress.show(done_bytes >> 20, total_bytes >> 20, "MiB"))
 
 
-def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None:
+def _restore(backup: Backup, plan: RestorePlan, *, assume_yes: bool) -> None:
     """Run the restore and print the result. If it fails partway, the error reports how many keys were
     restored.
     """
@@ -244,7 +244,7 @@ def _restore(backup: "Backup", plan: "RestorePlan", *, assume_yes: bool) -> None
         raise SupervisorError(run.failure_reason)
 
 
-def _describe_progress(run: "RestoreRun") -> str:
+def _describe_progress(run: RestoreRun) -> str:
     """Describe the keys that a failed restore has written."""
     counts, parts = run.counts, []
     if counts.restored == 1:

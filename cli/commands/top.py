@@ -65,7 +65,7 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
     trio.run(run_until_signal, partial(_refresh, directory, interval_s, show, once=once))
 
 
-async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show", *, once: bool) -> None:
+async def _refresh(directory: ClusterDirectory, interval_s: float, show: Show, *, once: bool) -> None:
     """Query the cluster and call `show` at every interval, until cancelled."""
     import trio
 
@@ -81,7 +81,7 @@ async def _refresh(directory: ClusterDirectory, interval_s: float, show: "Show",
         await trio.sleep(interval_s)
 
 
-def _print_text(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
+def _print_text(summary: Overview, events: tuple[ClusterEvent, ...]) -> None:
     columns, height = shutil.get_terminal_size() if sys.stdout.isatty() else (1_000, 1_000)
     click.echo(
         "\n".join(
@@ -90,6 +90,6 @@ def _print_text(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None
     )
 
 
-def _print_json(summary: "Overview", events: "tuple[ClusterEvent, ...]") -> None:
+def _print_json(summary: Overview, events: tuple[ClusterEvent, ...]) -> None:
     fields = {**summary.to_plain(), "events": [each.to_plain() for each in events]}
     click.echo(json.dumps(fields, ensure_ascii=False))

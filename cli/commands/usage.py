@@ -87,7 +87,7 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
         raise click.exceptions.Exit(STATUS_INCOMPLETE)
 
 
-def format_port(port: "PortUsage", *, width: int | None) -> list[str]:
+def format_port(port: PortUsage, *, width: int | None) -> list[str]:
     """Format a port's heading, caveats and table, truncating patterns to fit `width` if it is given."""
     lines = [f"{port.name} (estimates)", *map(escape_line, port.notes)]
     if not port.patterns:
@@ -99,7 +99,7 @@ def format_port(port: "PortUsage", *, width: int | None) -> list[str]:
     return lines + format_key_table(rows, str.rjust, width=width)
 
 
-def _format_cells(each: "PatternUsage") -> tuple[str, ...]:
+def _format_cells(each: PatternUsage) -> tuple[str, ...]:
     from pycluster.supervisor.metrics.stats.overview import format_number
     from pycluster.supervisor.wording import join_truncated
 

@@ -79,7 +79,7 @@ class SettingsCommand(GroupedOptionsCommand):
             own_args.append("=".join([dashes + name, *values]))
         return super().parse_args(ctx, [*own_args, "--", *settings])
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Return the options and settings that start with `incomplete`."""
         from click.shell_completion import CompletionItem
 

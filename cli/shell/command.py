@@ -135,7 +135,7 @@ def _client_limit_error(host: str, port: int) -> str:
     )
 
 
-def _run_commands(session: "Session", command: tuple[str, ...], *, is_raw: bool) -> None:
+def _run_commands(session: Session, command: tuple[str, ...], *, is_raw: bool) -> None:
     """Run `command`, or the commands on standard input if it is empty, and print the replies."""
     from pycluster.cli.shell.input import prompt_commands, read_commands
     from pycluster.cli.shell.output import format_raw, format_readable
@@ -186,7 +186,7 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
     click.echo("OK")
 
 
-def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str, int] | None]:
+def _local_endpoint(path: Path, port: int | None) -> tuple[Endpoint, tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
     from pycluster.supervisor.monitoring.connections.probe import Target
     from pycluster.transfer.endpoints import endpoints_by_port
@@ -212,7 +212,7 @@ def _local_endpoint(path: Path, port: int | None) -> tuple["Endpoint", tuple[str
     return ([address], endpoints[min(endpoints)][1]), address
 
 
-def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port: int) -> str | None:
+def _proxy_password(directory: ClusterDirectory, config: ClusterConfig, port: int) -> str | None:
     """Return the password for a local proxy port: REDISCLI_AUTH if it is set, otherwise the stored one."""
     from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
     from pycluster.supervisor.directory.adoption import running_supervisor
@@ -233,7 +233,7 @@ def _proxy_password(directory: "ClusterDirectory", config: "ClusterConfig", port
     return stored
 
 
-def url_endpoint(url: str) -> "Endpoint":
+def url_endpoint(url: str) -> Endpoint:
     """Parse a `--url` value. Raises InputError."""
     from pycluster.client.errors import UsageError
     from pycluster.client.url import parse_url

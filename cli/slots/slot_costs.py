@@ -95,7 +95,7 @@ class MemoryUsage:
         return max(self.backlog_max - self.backlog, 0)
 
     def transfer_size(
-        self, slots: Sequence[SlotRange], key_share: float, target: "MemoryUsage"
+        self, slots: Sequence[SlotRange], key_share: float, target: MemoryUsage
     ) -> TransferSize:
         """Estimate the bytes of these slots, which have this share of the primary's keys, at `target`."""
         size = self.size_of(slots, key_share)

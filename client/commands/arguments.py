@@ -1,7 +1,5 @@
 """Helpers that convert the parameters of typed command methods to command arguments."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable, Mapping
 from itertools import chain

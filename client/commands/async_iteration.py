@@ -1,7 +1,5 @@
 """Iterators that page through the keyspace and through large hashes, sets and sorted sets."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Generic

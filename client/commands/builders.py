@@ -1,7 +1,5 @@
 """Builds requests from command arguments. The command table supplies the key position and retry safety."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Bloom and cuckoo filter commands, which ``client.bf()`` and ``client.cf()`` provide."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.commands import replies

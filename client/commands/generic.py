@@ -1,7 +1,5 @@
 """Commands on keys of any type."""
 
-from __future__ import annotations
-
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import (
     CommandArgs,

@@ -1,7 +1,5 @@
 """Geospatial commands. A geospatial index is a sorted set whose scores encode coordinates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

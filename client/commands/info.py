@@ -1,7 +1,5 @@
 """Parser for INFO replies."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.runtime.parsing.info import parse_info_fields

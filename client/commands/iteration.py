@@ -1,8 +1,6 @@
 # Generated from async_iteration.py by scripts/generate blocking. Do not edit.
 """Iterators that page through the keyspace and through large hashes, sets and sorted sets."""
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ A path that starts with ``$`` is a JSONPath, and the result is a list with one i
 is a legacy path, and the result is a single value. As in redis-py, the default is the legacy root ``.``.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

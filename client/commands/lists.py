@@ -1,7 +1,5 @@
 """Commands on lists."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

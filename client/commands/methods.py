@@ -4,8 +4,6 @@ At runtime the three names refer to one class. ``methods.pyi`` distinguishes the
 editors.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 from typing import TYPE_CHECKING, Any

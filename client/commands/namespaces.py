@@ -1,7 +1,5 @@
 """The objects that ``json()``, ``bf()`` and similar methods return. Their commands run on the client."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.commands.filters import BloomCommands, CuckooCommands

@@ -1,7 +1,5 @@
 """A Lua script that is sent to each node once and then called by its SHA-1 digest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Some replies have different shapes in RESP2 and RESP3. The decoders return the s
 matches the result that redis-py returns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
@@ -137,7 +135,7 @@ def _cast_score(score: Any, cast: Cast, reference: Any = None) -> Any:
         return float(score)
     try:
         return cast(_match_string_type(reference, format_score(score)))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return cast(float(score))
 
 

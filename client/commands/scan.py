@@ -1,7 +1,5 @@
 """Cursors for SCAN and similar commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -4,8 +4,6 @@ A *pass* scans one node from start to end. It covers the slots that the same pro
 it. Sets of slots are integers with one bit per slot.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Commands for server-side Lua scripts and functions. All keys of a call must be in the same slot."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

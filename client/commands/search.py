@@ -4,8 +4,6 @@ Any primary can execute them: index definitions are cluster-wide, and the node t
 the results of all shards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain

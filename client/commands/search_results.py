@@ -1,7 +1,5 @@
 """The results of search commands, and their decoders for RESP2 and RESP3."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Generic
 

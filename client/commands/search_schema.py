@@ -1,7 +1,5 @@
 """The fields of a search index. Their names and arguments are those of redis-py."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal, Protocol

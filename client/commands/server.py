@@ -1,7 +1,5 @@
 """Server and Pub/Sub commands. Most are broadcast to all primaries or sent to an arbitrary primary."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

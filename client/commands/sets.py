@@ -1,7 +1,5 @@
 """Set commands. All keys of a multi-key command must be in the same slot."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

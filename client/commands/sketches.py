@@ -1,7 +1,5 @@
 """Count-min sketch, top-k and t-digest commands, which ``cms()``, ``topk()`` and ``tdigest()`` provide."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 

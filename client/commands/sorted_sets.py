@@ -1,7 +1,5 @@
 """Sorted set commands. All keys of a multi-key command must be in the same slot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Commands on streams."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Commands on strings, including counters, bitmaps and HyperLogLogs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal, overload
 

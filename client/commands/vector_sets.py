@@ -1,7 +1,5 @@
 """Vector set commands, which ``client.vset()`` provides."""
 
-from __future__ import annotations
-
 import enum
 import functools
 import json

@@ -1,7 +1,5 @@
 """One attempt to send commands to a node, on a multiplexed or a pooled connection."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.address import Address

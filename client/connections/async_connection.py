@@ -1,7 +1,5 @@
 """An async connection to a single node, built on anyio (trio and asyncio)."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from functools import partial

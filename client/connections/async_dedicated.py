@@ -1,7 +1,5 @@
 """A dedicated connection, for push messages, WATCH and other per-connection state."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Self
 

@@ -1,7 +1,5 @@
 """Opens a socket for the async client: the DNS lookup, and the TCP and TLS handshakes."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from functools import partial

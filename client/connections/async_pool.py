@@ -1,7 +1,5 @@
 """A per-node connection pool shared by tasks."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ asyncio's proactor loop, the default on Windows, has no ``add_reader``. anyio em
 calls ``select``, which is limited to 512 sockets. This module uses the loop's own I/O instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Lets one task open a connection, or fetch the slot table, on behalf of all tasks that need it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 

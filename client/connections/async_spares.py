@@ -4,8 +4,6 @@ Under WSGI, each request to an async view runs in a new event loop. A connection
 state, so any loop can continue to use it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Container
 

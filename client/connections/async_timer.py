@@ -5,8 +5,6 @@ planned length. A blocked event loop or a suspended process therefore adds at mo
 was suspended too, and a step is at most half of the limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A multiplexed connection for asyncio. Event loop callbacks send and receive on behalf of all tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Any

@@ -1,7 +1,5 @@
 """The non-blocking core of a connection: the socket, the reply parser and its buffer."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections import deque

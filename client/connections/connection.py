@@ -1,7 +1,5 @@
 """A blocking connection to a single node."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Sequence

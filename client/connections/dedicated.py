@@ -1,8 +1,6 @@
 # Generated from async_dedicated.py by scripts/generate blocking. Do not edit.
 """A dedicated connection, for push messages, WATCH and other per-connection state."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Self
 

@@ -3,8 +3,6 @@
 Only :func:`resolve` blocks. The caller waits for readiness.
 """
 
-from __future__ import annotations
-
 import encodings.idna  # noqa: F401  # or else `getaddrinfo` imports it, outside `defer_forks`
 import errno
 import itertools
@@ -55,7 +53,7 @@ def resolve_numeric(address: Address) -> Sequence[AddressInfo]:
         return socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
         )
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
 
 

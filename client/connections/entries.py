@@ -7,8 +7,6 @@ using it. A single expression, ``there.append(here.pop())``, moves an entry, and
 transit is replaced.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import weakref

@@ -3,8 +3,6 @@
 The anyio equivalents take longer than all the other work of sending a command.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import sys

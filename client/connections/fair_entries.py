@@ -4,8 +4,6 @@ Like :mod:`~pycluster.client.connections.entries`, this module takes no lock and
 point. A waiter creates its wakeup when it starts to wait, so gevent may patch ``threading`` at any time.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Callable

@@ -8,8 +8,6 @@ for a native lock then freezes the process. Long-lived objects therefore use :cl
 :class:`ThreadLocal`, and a mutex must be an ``RLock`` whose holder never waits.
 """
 
-from __future__ import annotations
-
 import _socket
 import contextlib
 import select

@@ -1,7 +1,5 @@
 """The connection handshake: protocol negotiation, authentication and client name."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, TypeAlias
 
@@ -93,7 +91,7 @@ def check_admitted(reply: Any, address: Address) -> Any:
     return reply
 
 
-def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any], None]:
+def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]], list[Any]]:
     """Authenticate as an internal cluster tool, with full permissions. The secret itself is never sent."""
     login = new_login(secret)
     args: tuple[str, ...] | None = login.challenge_command

@@ -5,8 +5,6 @@ implement the waiting. A signal handler can raise at any point, after which repl
 to their callers. Any interrupted step therefore closes the connection.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The async client's multiplexed connections, one per node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from functools import cache, partial
 

@@ -1,7 +1,5 @@
 """A per-node connection pool shared by threads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

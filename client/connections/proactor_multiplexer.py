@@ -1,7 +1,5 @@
 """A multiplexed connection for asyncio's proactor loop, the default on Windows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Blocking waits for socket readiness, on every operating system."""
 
-from __future__ import annotations
-
 import select
 import time
 from collections.abc import Mapping

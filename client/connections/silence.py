@@ -1,7 +1,5 @@
 """The silence of a node on all connections of a pool, by which a queued caller detects an outage."""
 
-from __future__ import annotations
-
 
 class PoolSilence:
     """Adds up the waits of a pool's connections that found no data. Concurrent waits count once.

@@ -7,8 +7,6 @@ kernel also acknowledges for a busy or suspended process, so a slow command is n
 survives any blackout that is shorter than ``connect_timeout_s``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import math

@@ -1,7 +1,5 @@
 """TLS over memory BIOs, so that both clients wait on plain sockets, with or without TLS."""
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl
@@ -39,7 +37,7 @@ def parse_verify_mode(value: str | int | None) -> ssl.VerifyMode:
         if value is None or isinstance(value, str):
             return _VERIFY_MODES[str(value).lower().removeprefix("cert_")]
         return ssl.VerifyMode(value)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise UsageError(
             f"invalid ssl_cert_reqs {value!r}; expected one of {', '.join(_VERIFY_MODES)}"
         ) from None
@@ -192,6 +190,6 @@ class TlsSocket:
         except ssl.SSLWantReadError:
             if not chunks and not self._incoming.eof:
                 raise BlockingIOError from None
-        except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+        except ssl.SSLZeroReturnError, ssl.SSLEOFError:
             pass  # EOF, possibly after some data
         return b"".join(chunks)

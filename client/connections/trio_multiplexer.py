@@ -1,7 +1,5 @@
 """A multiplexed connection for trio. The waiting tasks take turns reading replies for all of them."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The blocking client's wait for nodes, which measures their silence."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 

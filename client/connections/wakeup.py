@@ -1,7 +1,5 @@
 """A thread wakeup primitive that is safe against exceptions from signal handlers."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 

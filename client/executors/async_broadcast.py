@@ -4,8 +4,6 @@ No node redirects a command without keys. With an outdated table, it would silen
 from a former primary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 

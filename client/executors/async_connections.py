@@ -1,7 +1,5 @@
 """The connections of an async client in one event loop: per node, two multiplexed ones and two pools."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Container
 from threading import get_ident
 from typing import Any

@@ -1,7 +1,5 @@
 """Sends calls to several nodes concurrently and collects their replies."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 
 import anyio

@@ -1,7 +1,5 @@
 """Command execution for the async client: makes the first attempt, and runs batches."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Awaitable, Sequence
 from contextlib import AbstractContextManager, nullcontext

@@ -4,8 +4,6 @@ Event loops report nothing when they end. The client therefore checks its known 
 arrives, which bounds their number by the most that ever ran at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Container

@@ -1,7 +1,5 @@
 """OpenTelemetry instrumentation for the executor of async clients."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
 from contextlib import AbstractContextManager
 from typing import Any

@@ -1,7 +1,5 @@
 """Loads and refreshes the slot table of the async client."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from functools import partial
 from typing import Any

@@ -5,8 +5,6 @@ No node redirects a command without keys. With an outdated table, it would silen
 from a former primary.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final

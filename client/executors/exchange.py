@@ -1,7 +1,5 @@
 """Scatter-gather in a single thread: sends to several nodes, then reads all their replies."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import operator

@@ -1,7 +1,5 @@
 """Command execution for the blocking client: picks connections, loads the slot table and runs batches."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext

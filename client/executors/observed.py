@@ -1,8 +1,6 @@
 # Generated from async_observed.py by scripts/generate blocking. Do not edit.
 """OpenTelemetry instrumentation for the executor of blocking clients."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from typing import Any

@@ -1,7 +1,5 @@
 """Loads and refreshes the slot table for the blocking client, one thread at a time."""
 
-from __future__ import annotations
-
 import contextlib
 
 from pycluster.client.address import Address
@@ -79,7 +77,7 @@ class SlotLoader:
             if borrowed and refresh.is_due(clock.monotonic_ms()):
                 with contextlib.suppress(DeadlineExceededError):  # a local timeout leaves the refresh due
                     self.fetch(limit, silences_ms)
-        except (NoNodeReachableError, ClosedError):
+        except NoNodeReachableError, ClosedError:
             refresh.finish(succeeded=False, now_ms=clock.monotonic_ms())
         finally:
             self._lock.discard(borrowed)

@@ -1,7 +1,5 @@
 """OpenTelemetry spans and metrics, following the semantic conventions for database clients."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import time

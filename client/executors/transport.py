@@ -4,8 +4,6 @@ After each wait for a server the CPU's caches are cold, so this code costs as mu
 accelerator therefore has native versions of the three ``send`` methods, which differ only in their input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Sequence
 from typing import Any, TypeAlias
 

@@ -3,8 +3,6 @@
 For automatic renewal and fencing tokens, use :class:`~pycluster.client.patterns.locks.lock.AsyncLock`.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any, Literal, Self
 

@@ -4,8 +4,6 @@
 For automatic renewal and fencing tokens, use :class:`~pycluster.client.patterns.locks.lock.Lock`.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Any, Literal, Self

@@ -2,8 +2,6 @@
 use redis-py and programs that use this library.
 """
 
-from __future__ import annotations
-
 import re
 from types import SimpleNamespace
 from typing import Any, Final, Literal, Protocol

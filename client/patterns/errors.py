@@ -19,8 +19,6 @@
         └── JournalFullError        too many changes are pending; this change was rejected
 """
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Sequence
 from typing import Any

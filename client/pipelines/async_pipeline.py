@@ -1,7 +1,5 @@
 """Pipelines for the async client."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from functools import partial
 from typing import Any, Generic, Self, TypeVar

@@ -1,7 +1,5 @@
 """Transactions for the async client."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Any, Generic, Self
 

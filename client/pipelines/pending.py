@@ -1,7 +1,5 @@
 """Adds a pipeline's commands to a batch, and stores their results once the batch has completed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, cast

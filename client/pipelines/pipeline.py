@@ -1,8 +1,6 @@
 # Generated from async_pipeline.py by scripts/generate blocking. Do not edit.
 """Pipelines for the blocking client."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Generic, Self, TypeVar
 

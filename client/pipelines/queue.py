@@ -1,7 +1,5 @@
 """The command queue of a pipeline or transaction, and the merging of replies into results."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Final, TypeVar
 
@@ -24,7 +22,7 @@ R = TypeVar("R")
 class _CompletedAwaitable:
     """An awaitable that completes immediately."""
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         return
         yield
 

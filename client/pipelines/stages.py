@@ -5,8 +5,6 @@ or a FLUSHALL is therefore ordered only if it is sent after the earlier commands
 before the later ones are sent.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -1,8 +1,6 @@
 # Generated from async_transaction.py by scripts/generate blocking. Do not edit.
 """Transactions for the blocking client."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Generic, Self
 

@@ -1,7 +1,5 @@
 """Sans-I/O steps for single-slot transactions (WATCH, MULTI, EXEC), shared by both clients."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Generator, Sequence, Sized
 from typing import Any, Final, TypeAlias, TypeVar

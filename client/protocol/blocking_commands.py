@@ -1,7 +1,5 @@
 """Determines how long a blocking command, such as BLPOP, may wait on the server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -37,7 +35,7 @@ def block_timeout_ms(name: str, args: Sequence[Argument]) -> int:
             if name in _TIMEOUT_S_ARG_INDEX
             else float(args[_TIMEOUT_MS_ARG_INDEX[name]])
         )
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return 0  # malformed arguments: let the server report the error
     return round(limit_ms) if 0 < limit_ms < FOREVER_MS else FOREVER_MS
 

@@ -1,7 +1,5 @@
 """Command metadata for the client: the position of the first key, and whether a retry is safe."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

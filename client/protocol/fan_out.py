@@ -5,8 +5,6 @@ that must be retried is converted to an :class:`~pycluster.client.routing.batch_
 tracks its attempts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ Parsing every reply twice would be too slow, so only a few bytes of each chunk a
 spans chunks.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 
@@ -71,7 +69,7 @@ class ReplyLimits:
                 ):
                     _check_headers(data)
             self._reader.feed(data)
-        except (hiredis.ProtocolError, MemoryError):
+        except hiredis.ProtocolError, MemoryError:
             # The chunk is lost, so later chunks would be parsed out of context.
             self._has_failed, self._previous = True, b"?"
             raise

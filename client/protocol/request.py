@@ -5,8 +5,6 @@ client implements :meth:`OperationRunner.run` to execute or queue that operation
 use ``commands/methods.pyi``, which is generated from the same definitions.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 from abc import ABC, abstractmethod

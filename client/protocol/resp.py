@@ -1,7 +1,5 @@
 """RESP command encoding and reply parsing, both implemented in C by hiredis."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain

@@ -1,7 +1,5 @@
 """Routes search commands. They have no key and cover all shards, but some need a particular node."""
 
-from __future__ import annotations
-
 from typing import Final, TypeVar
 
 from pycluster.client.protocol.command_table import BUILT_IN_SPECS, Access, command_name

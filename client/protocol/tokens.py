@@ -4,8 +4,6 @@ Each call or pipeline borrows a *session* for as long as it runs. The next borro
 all of the session's earlier tokens, and no outstanding sequence numbers need to be tracked.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Pub/sub for the async client."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any, Self
 

@@ -1,7 +1,5 @@
 """Pub/sub I/O for trio and asyncio."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.connections.async_connection import AsyncConnection

@@ -1,7 +1,5 @@
 """A thread that dispatches pub/sub messages to their handlers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any, Final, Protocol, TypeVar

@@ -1,8 +1,6 @@
 # Generated from async_pubsub.py by scripts/generate blocking. Do not edit.
 """Pub/sub for the blocking client."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Self
 

@@ -1,7 +1,5 @@
 """Pub/sub I/O for the blocking client."""
 
-from __future__ import annotations
-
 from typing import Any, Self, cast
 
 from pycluster.client.connections.connection import Connection

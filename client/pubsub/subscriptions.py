@@ -6,8 +6,6 @@ only then is the caller notified that messages may have been missed. No message 
 notification is missed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
@@ -353,7 +351,7 @@ class SubscriberSteps:
         except ProtocolError:
             self._drop_link(link)
             raise
-        except (ClusterError, NodeError):
+        except ClusterError, NodeError:
             self._drop_link(link)
 
     def _handle_push(self, link: _Link, push: list[Any]) -> None:

@@ -1,7 +1,5 @@
 """The commands of a batch, and their grouping by node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Decides which commands of a batch get idempotency tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

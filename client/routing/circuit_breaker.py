@@ -7,8 +7,6 @@ While the breaker is open, one caller at a time probes for recovery and all othe
 :mod:`~pycluster.client.routing.outages` decides which errors trip it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides which errors are outages, for every pattern and for Django."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

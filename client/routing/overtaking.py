@@ -4,8 +4,6 @@ That happens while the keys of a slot are split between two nodes, or if the nod
 the middle of the pipeline. A plain retry of the rejected command would reverse the order of the two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

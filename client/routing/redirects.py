@@ -1,7 +1,5 @@
 """The table-driven retry policy for commands that were redirected or have failed."""
 
-from __future__ import annotations
-
 import enum
 import random
 from typing import Final

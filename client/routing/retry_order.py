@@ -5,8 +5,6 @@ sent together, a node that is promoted in the middle of the pipeline would rejec
 execute the last.
 """
 
-from __future__ import annotations
-
 import attrs
 
 from pycluster.client.address import Address

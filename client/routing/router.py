@@ -1,7 +1,5 @@
 """Sans-I/O routing of commands to nodes, shared by the blocking and async clients."""
 
-from __future__ import annotations
-
 import random
 from binascii import crc_hqx
 from collections import defaultdict, deque
@@ -201,7 +199,7 @@ class Router:
             limit_ms = max(2 * limit_ms, (deadline_ms - now_ms) // min(len(self.seeds), 2))
         return min(deadline_ms, now_ms + limit_ms)
 
-    def refresh_steps(self) -> Generator[Address, Any, None]:
+    def refresh_steps(self) -> Generator[Address, Any]:
         """Refresh the slot table.
 
         This generator yields each node to send :data:`CLUSTER_SLOTS` to, and receives its reply (with strings

@@ -1,7 +1,5 @@
 """The client's cached slot table, which maps slots to nodes, and its refresh policy."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Routes and encodes a few requests without the fixed cost of a :class:`FanOut`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, TypeAlias
 

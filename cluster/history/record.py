@@ -198,7 +198,7 @@ def parse_record(line: str | bytes) -> FailoverRecord | None:
     """Parse a history line, ignoring the fields of later releases. Return None if the line is corrupt."""
     try:
         return FailoverRecord(**{name: value for name, value in json.loads(line).items() if name in _FIELDS})
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return None
 
 
@@ -210,6 +210,6 @@ def to_json_line(record: attrs.AttrsInstance) -> str:
     return json.dumps(attrs.asdict(record, filter=_should_serialize), ensure_ascii=False) + "\n"
 
 
-def _should_serialize(field: "attrs.Attribute[Any]", value: object) -> bool:
+def _should_serialize(field: attrs.Attribute[Any], value: object) -> bool:
     """Whether to serialize a field. The optional fields are omitted at their defaults."""
     return LATER not in field.metadata or value != field.default

@@ -88,7 +88,7 @@ class PromotePrimary:
     @classmethod
     def of(
         cls, shard: ShardRecord, incarnation: Incarnation, in_sync_set: tuple[Incarnation, ...]
-    ) -> "PromotePrimary":
+    ) -> PromotePrimary:
         """Return the promotion that applies only to this version of `shard`."""
         return cls(
             shard_id=shard.shard_id,

@@ -60,7 +60,7 @@ class ClusterSettings(PackedRecord):
             )
 
     @classmethod
-    def of(cls, entries: Mapping[str, ClusterSetting], version: int) -> "ClusterSettings":
+    def of(cls, entries: Mapping[str, ClusterSetting], version: int) -> ClusterSettings:
         """Build the settings from their entries by name."""
         return cls(version=version, entries=tuple(entries[name] for name in sorted(entries)))
 
@@ -95,7 +95,7 @@ class ClusterSettings(PackedRecord):
         return packed
 
     @classmethod
-    def unpack(cls, packed: bytes) -> "ClusterSettings":
+    def unpack(cls, packed: bytes) -> ClusterSettings:
         """Decode the result of `pack`."""
         if settings := next((each for known, each in [*_recently_packed] if known == packed), None):
             return settings
@@ -119,7 +119,7 @@ class SettingsDelta:
     removed: tuple[str, ...]
 
     @classmethod
-    def between(cls, older: ClusterSettings, newer: ClusterSettings) -> "SettingsDelta":
+    def between(cls, older: ClusterSettings, newer: ClusterSettings) -> SettingsDelta:
         """Return the delta that turns `older` into `newer`."""
         remaining, changed = older.by_name(), []
         for each in newer.entries:

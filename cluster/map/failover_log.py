@@ -60,7 +60,7 @@ class FailoverLog:
         fields = (self.log_id, self.last_seq, self.last_loss_unix_ms, entries)
         return hashlib.blake2b(cbor2.dumps(fields), digest_size=8).digest()
 
-    def append(self, entry: LogEntry, *, loss_unix_ms: int = 0) -> "FailoverLog":
+    def append(self, entry: LogEntry, *, loss_unix_ms: int = 0) -> FailoverLog:
         """Return the log with an entry appended, dropping earlier versions' entries that do not fit."""
         entries, start = (*self.entries, entry), 0
         size = sum(len(each.data) for each in entries)
@@ -86,7 +86,7 @@ class LogDelta:
     added: FailoverLog
 
     @classmethod
-    def between(cls, older: FailoverLog, newer: FailoverLog) -> "LogDelta | None":
+    def between(cls, older: FailoverLog, newer: FailoverLog) -> LogDelta | None:
         """Return the delta that turns `older` into `newer`, or None if they are equal."""
         if older.digest == newer.digest:
             return None

@@ -32,7 +32,7 @@ class Remedy:
     def __str__(self) -> str:
         return f"{self.action}: `{self.command}`" if self.command else self.action
 
-    def preceded_by(self, first: "Remedy") -> "Remedy":
+    def preceded_by(self, first: Remedy) -> Remedy:
         """Combine `first` and this remedy, in that order."""
         command = " && ".join(filter(None, (first.command, self.command)))
         return Remedy(f"{first.action}, then {self.action}", command)

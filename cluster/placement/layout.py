@@ -103,11 +103,11 @@ class Redundancy(NamedTuple):
         """Return the redundancy of data that is stored on each of these nodes."""
         return cls(len(nodes), len({node.host_id for node in nodes}), len({node.zone for node in nodes}))
 
-    def capped(self, limit: "Redundancy") -> "Redundancy":
+    def capped(self, limit: Redundancy) -> Redundancy:
         """Return the smaller of each pair of numbers."""
         return Redundancy(*map(min, self, limit))
 
-    def covers(self, other: "Redundancy") -> bool:
+    def covers(self, other: Redundancy) -> bool:
         """Whether no number is below that of `other`."""
         return self.copies >= other.copies and self.hosts >= other.hosts and self.zones >= other.zones
 

@@ -145,7 +145,7 @@ class _Peer:
             self.pending_bytes -= sum(map(len, taken))
         return taken
 
-    def receives_from(self, source: "_Peer", topic: SubscriptionKind | None = None) -> bool:
+    def receives_from(self, source: _Peer, topic: SubscriptionKind | None = None) -> bool:
         """Whether this peer receives the subscriptions of `source`: those of kind `topic`, or any if
         None.
         """

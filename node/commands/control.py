@@ -119,7 +119,7 @@ class CommandDispatcher:
         )
         self._reply(request.id, Reply.error("ERR internal error, see the node's log"))
 
-    def _reply(self, request_id: int, reply: "ReplyValue | NoReply") -> None:
+    def _reply(self, request_id: int, reply: ReplyValue | NoReply) -> None:
         if isinstance(reply, NoReply):
             return
         try:
@@ -128,7 +128,7 @@ class CommandDispatcher:
             log.error("cannot send a reply: %s", exc)
 
 
-def to_reply(result: CommandReply) -> "ReplyValue | NoReply":
+def to_reply(result: CommandReply) -> ReplyValue | NoReply:
     """Convert a handler's result to an engine reply value. `NoReply` is returned unchanged."""
     match result:
         case SimpleString(text):

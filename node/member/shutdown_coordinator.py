@@ -121,7 +121,7 @@ class ShutdownCoordinator:
         try:
             record = json.loads((self._directory / SUPERVISOR_LOCK_FILE).read_bytes())
             return RESTART_FILE_NAME if RESTART_FILE_NAME in record["formats"] else None
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             # No supervisor is running. Assume that whatever starts the node later runs this version.
             return RESTART_FILE_NAME
 

@@ -43,7 +43,7 @@ class StoredData(NamedTuple):
 
     name: str
     path: Path | None
-    position: "ReplicationPosition | None"
+    position: ReplicationPosition | None
     written_ms: int
 
     @property
@@ -51,7 +51,7 @@ class StoredData(NamedTuple):
         """The shard that the data belongs to. Empty if it is unknown or the data is not from a cluster."""
         return "" if self.position is None else self.position[3]
 
-    def is_newer_than(self, other: "StoredData") -> bool:
+    def is_newer_than(self, other: StoredData) -> bool:
         """Return whether this data is known to be newer than `other`."""
         if self.position is None or other.position is None:
             return False

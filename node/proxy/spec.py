@@ -58,7 +58,7 @@ class ProxyPort:
         return ["transactions=per-shard", *timeout] if is_explicit else timeout
 
     @staticmethod
-    def serialize_all(ports: "Iterable[ProxyPort]") -> list[dict[str, Any]]:
+    def serialize_all(ports: Iterable[ProxyPort]) -> list[dict[str, Any]]:
         """Serialize the ports. The default purpose is omitted, because release 0.4.0 rejects the field."""
         return [attrs.asdict(each, filter=lambda _field, value: value != "general") for each in ports]
 

@@ -27,7 +27,7 @@ class LinkStream(trio.abc.AsyncResource):
         tls: The TLS session, or None for plaintext.
     """
 
-    def __init__(self, stream: trio.SocketStream, tls: "TlsLink | None" = None) -> None:
+    def __init__(self, stream: trio.SocketStream, tls: TlsLink | None = None) -> None:
         self._stream = stream
         self._tls = tls
 

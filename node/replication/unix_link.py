@@ -33,7 +33,7 @@ class LocalPeer:
         try:
             record = json.loads(self.record.read_bytes())
             return int(record["pid"]) if record["node_id"] == self.node_id else None
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             return None
 
     def connect(self) -> trio.SocketStream | None:

@@ -35,7 +35,7 @@ class Resolved(NamedTuple):
         """Return the source of one setting."""
         return self.sources.get(name, Source.DEFAULT)
 
-    def overridden(self, source: Source, layer: Mapping[str, str]) -> "Resolved":
+    def overridden(self, source: Source, layer: Mapping[str, str]) -> Resolved:
         """Return a copy in which the settings of `layer` take precedence."""
         return Resolved({**self.values, **layer}, self.sources | dict.fromkeys(layer, source))
 

@@ -41,7 +41,7 @@ class StandaloneSpec(NamedTuple):
     exit_if_save_fails: bool = True
     renamed: Mapping[str, str] = MappingProxyType({})
     config_file: str = ""
-    settings_file: "SettingsFile | None" = None
+    settings_file: SettingsFile | None = None
     on_listening: Callable[[], None] = lambda: None
     on_ready: Callable[[], None] = service_manager.notify_ready
 

@@ -40,7 +40,7 @@ def are_supported() -> bool:
             send_signal(descriptor, 0)
         finally:
             os.close(descriptor)
-    except (ImportError, OSError):
+    except ImportError, OSError:
         # A Python that was built without libffi has no `ctypes`.
         return False
     return True

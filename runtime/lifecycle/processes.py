@@ -87,7 +87,7 @@ class ProcessIdentity:
         """
         try:
             ran_ns, waited_ns, _count = Path(f"/proc/{self.pid}/schedstat").read_text().split()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0, 0
         return int(ran_ns) // 1_000_000, int(waited_ns) // 1_000_000
 
@@ -95,7 +95,7 @@ class ProcessIdentity:
         """Return whether any thread waits for a disk or a file server."""
         try:
             threads = [each.name for each in Path(f"/proc/{self.pid}/task").iterdir()]
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
         return any(_is_in_disk_wait(f"{self.pid}/task/{thread}") for thread in threads)
 
@@ -119,7 +119,7 @@ class ProcessIdentity:
                 )
                 for thread in threads
             )
-        except (FileNotFoundError, ProcessLookupError, PermissionError):
+        except FileNotFoundError, ProcessLookupError, PermissionError:
             return False
 
     def is_runnable(self) -> bool:
@@ -135,7 +135,7 @@ class ProcessIdentity:
         """Return how often the main thread has blocked or been suspended, or 0 if the process is gone."""
         try:
             status = Path(f"/proc/{self.pid}/status").read_bytes()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return 0
         fields = status.partition(b"\nvoluntary_ctxt_switches:")[2].split()
         return int(fields[0]) if fields else 0
@@ -240,5 +240,5 @@ def _read_proc_file(name: str) -> bytes:
             return os.read(descriptor, PROC_FILE_BYTES_MAX)
         finally:
             os.close(descriptor)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return b""

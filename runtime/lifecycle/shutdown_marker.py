@@ -36,6 +36,6 @@ def is_cluster_shutdown(directory: Path) -> bool:
     """Return whether the marker exists and the process that created it is alive."""
     try:
         pid, start_ticks = map(int, str((directory / MARKER_NAME).readlink()).split("-"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return ProcessIdentity(pid, start_ticks).is_alive()

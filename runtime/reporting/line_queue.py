@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 
 QUEUE_BYTES_MAX = 1 << 20
 
-_queues: "weakref.WeakSet[LineQueue]" = weakref.WeakSet()
+_queues: weakref.WeakSet[LineQueue] = weakref.WeakSet()
 
 
 class LineQueue:
@@ -83,7 +83,7 @@ class LineQueue:
                 dropped_count, self._dropped_count = self._dropped_count, 0
             try:
                 self._write(lines, dropped_count)
-            except (OSError, MemoryError):
+            except OSError, MemoryError:
                 with self._changed:
                     self._dropped_count += dropped_count + len(lines)
 

@@ -51,7 +51,7 @@ async def offer_sockets(path: Path, descriptors: Sequence[int]) -> None:
     # Imported lazily: the CLI imports this module and does not need trio.
     import trio
 
-    async def send(stream: "trio.SocketStream") -> None:
+    async def send(stream: trio.SocketStream) -> None:
         # The peer may have exited in the meantime.
         with contextlib.suppress(OSError):
             ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))

@@ -56,7 +56,7 @@ async def request_supervisor(
                     reply = await frames.receive()
     except trio.TooSlowError as exc:
         raise UnknownOutcomeError("the supervisor of this node is not responding") from exc
-    except (OSError, trio.BrokenResourceError, FrameError):
+    except OSError, trio.BrokenResourceError, FrameError:
         reply = None
     if reply is None:
         raise SupervisorExitedError(NO_SUPERVISOR_ERROR)

@@ -4,8 +4,6 @@ Formatting and comments are preserved. A statement whose first line ends with ``
 entirely.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

@@ -89,7 +89,7 @@ def read_history(path: Path) -> Iterator[Transaction]:
             )
 
 
-def check_with_porcupine(porcupine: "subprocess.Popen[str]", history: Sequence[Transaction]) -> Result:
+def check_with_porcupine(porcupine: subprocess.Popen[str], history: Sequence[Transaction]) -> Result:
     """Return Porcupine's result for one history."""
     assert porcupine.stdin is not None
     assert porcupine.stdout is not None

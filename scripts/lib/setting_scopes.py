@@ -44,7 +44,7 @@ def generate() -> str:
     return HEADER + "".join(_format_group(group, defaults) for group, defaults in members.items())
 
 
-def _groups_of(facts: "SettingFacts") -> list[str]:
+def _groups_of(facts: SettingFacts) -> list[str]:
     scope = [] if facts["scope"] == "cluster" else [f"per-{facts['scope']}"]
     return [*scope, *(["secret"] if facts["is_secret"] else []), *facts["tags"]]
 

@@ -45,7 +45,7 @@ def _parse_descriptions(page: str) -> dict[str, str]:
     }
 
 
-def _format_row(facts: "SettingFacts", description: str) -> str:
+def _format_row(facts: SettingFacts, description: str) -> str:
     name = ", ".join(f"`{each}`" for each in (facts["name"], *facts["aliases"]))
     # Omit a default that is just the working directory of this script.
     default = "" if facts["default"] == str(Path.cwd()) else facts["default"]

@@ -25,7 +25,7 @@ POLL_INTERVAL_S = 0.05
 UNRESPONSIVE_TIMEOUT_MS = 15_000
 
 
-def wait_for_initial_files(directory: ClusterDirectory, files: Mapping[NodePlan, "InitialFile"]) -> list[str]:
+def wait_for_initial_files(directory: ClusterDirectory, files: Mapping[NodePlan, InitialFile]) -> list[str]:
     """Block until the writes end, and return a message for each node without a complete file."""
     with create_progress("writing") as progress:
         while poll_pending(files.values()):
@@ -35,9 +35,7 @@ def wait_for_initial_files(directory: ClusterDirectory, files: Mapping[NodePlan,
     return describe_write_failures(directory, files)
 
 
-def describe_write_failures(
-    directory: ClusterDirectory, files: Mapping[NodePlan, "InitialFile"]
-) -> list[str]:
+def describe_write_failures(directory: ClusterDirectory, files: Mapping[NodePlan, InitialFile]) -> list[str]:
     """Return a message for each node that failed to write its file."""
     return [
         f"{plan.name} {file.problem}: "
@@ -54,7 +52,7 @@ def start_initial_files(
     *,
     given: Collection[str] = (),
     dropped: Collection[str] = (),
-) -> Mapping[NodePlan, "InitialFile"]:
+) -> Mapping[NodePlan, InitialFile]:
     """Make the running nodes start the persistence files that `after` requires and `before` did not.
 
     `given` names the settings that were passed, even if unchanged; passing a setting again retries a failed
@@ -78,7 +76,7 @@ def start_initial_files(
     return dict(compress(files.items(), retried))
 
 
-def _required_file_kind(config: ClusterConfig) -> "type[InitialFile] | None":
+def _required_file_kind(config: ClusterConfig) -> type[InitialFile] | None:
     """Return the kind of file that a node would load after a crash."""
     if config.settings.get("appendonly") == "yes":
         return InitialAof

@@ -100,7 +100,7 @@ class JoinTarget:
             makes_certificate=makes_certificate,
         )
 
-    def for_coordinator(self, cluster: "ClusterInfoReply") -> Self:
+    def for_coordinator(self, cluster: ClusterInfoReply) -> Self:
         """Return the coordinator's bus if it has an address, and otherwise this bus."""
         record = cluster.cluster_map.hosts_by_id.get(cluster.coordinator)
         if record is None or not record.bus_port:
@@ -119,8 +119,8 @@ class JoiningHost:
     """
 
     target: JoinTarget
-    identity: "PeerIdentity"
-    cluster: "ClusterInfoReply"
+    identity: PeerIdentity
+    cluster: ClusterInfoReply
     is_address_detected: bool = False
 
     @classmethod
@@ -244,8 +244,8 @@ class JoiningHost:
         return ports
 
     def join(
-        self, config: ClusterConfig, slots: Iterable["NodeSlots"] = (), *, timeout_ms: int = JOIN_TIMEOUT_MS
-    ) -> tuple["ClusterMap", ClusterConfig]:
+        self, config: ClusterConfig, slots: Iterable[NodeSlots] = (), *, timeout_ms: int = JOIN_TIMEOUT_MS
+    ) -> tuple[ClusterMap, ClusterConfig]:
         """Join the cluster with the nodes of `config` and the slots that they own.
 
         Returns the first cluster map that includes this host, and the updated config. Call
@@ -266,8 +266,8 @@ class JoiningHost:
         return reply.cluster_map, attrs.evolve(config, cluster_id=reply.cluster_map.cluster_id)
 
     def _send_with_retries(
-        self, request: "JoinRequest", deadline_ms: int
-    ) -> tuple["JoinReply", "ClusterSecrets | None"]:
+        self, request: JoinRequest, deadline_ms: int
+    ) -> tuple[JoinReply, ClusterSecrets | None]:
         backoff, rng = ExponentialBackoff(RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S), clock.new_rng()
         cluster, hint = self.cluster, ""
         while True:
@@ -286,7 +286,7 @@ class JoiningHost:
                     raise InputError(f"{exc}{hint}") from exc
             time.sleep(jittered(backoff.next_delay(), rng))
 
-    def _send(self, peer: JoinTarget, request: "JoinRequest") -> tuple["JoinReply", "ClusterSecrets | None"]:
+    def _send(self, peer: JoinTarget, request: JoinRequest) -> tuple[JoinReply, ClusterSecrets | None]:
         from pycluster.cluster.messages.failures import Failure, classify_failure
         from pycluster.cluster.messages.join import JoinReply
 
@@ -297,7 +297,7 @@ class JoiningHost:
         return reply, secrets
 
 
-def _usual_node_count(cluster_map: "ClusterMap") -> int:
+def _usual_node_count(cluster_map: ClusterMap) -> int:
     """Return the most common number of sharded nodes on a host."""
     sharded = (each for each in cluster_map.members if not cluster_map.shards_by_id[each.shard_id].plain_port)
     frequencies = Counter(Counter(each.host_id for each in sharded).values())
@@ -305,7 +305,7 @@ def _usual_node_count(cluster_map: "ClusterMap") -> int:
 
 
 def write_joined_state(
-    directory: ClusterDirectory, config: ClusterConfig, cluster_map: "ClusterMap", host_id: str
+    directory: ClusterDirectory, config: ClusterConfig, cluster_map: ClusterMap, host_id: str
 ) -> None:
     """Write the state and config files of a host that has joined. Its bus must not be running.
 
@@ -322,8 +322,8 @@ def write_joined_state(
 
 
 def discover_cluster(
-    target: JoinTarget, identity: "PeerIdentity"
-) -> tuple[JoinTarget, "ClusterInfoReply", "ClusterSecrets | None", str]:
+    target: JoinTarget, identity: PeerIdentity
+) -> tuple[JoinTarget, ClusterInfoReply, ClusterSecrets | None, str]:
     """Return the target for further requests, followed by the result of `query_cluster_info`.
 
     Retries with a generated certificate, so that the user need not know that the cluster uses `--tls`.
@@ -342,8 +342,8 @@ def discover_cluster(
 
 
 def query_cluster_info(
-    peer: JoinTarget, identity: "PeerIdentity | None" = None
-) -> tuple["ClusterInfoReply", "ClusterSecrets | None", str]:
+    peer: JoinTarget, identity: PeerIdentity | None = None
+) -> tuple[ClusterInfoReply, ClusterSecrets | None, str]:
     """Fetch a cluster's description with `query_remote_bus`, by default under a new identity."""
     from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
@@ -353,8 +353,8 @@ def query_cluster_info(
 
 
 def query_remote_bus(
-    peer: JoinTarget, identity: "PeerIdentity", request: object, kind: type[T], *, preamble: object = None
-) -> tuple[T, "ClusterSecrets | None", str]:
+    peer: JoinTarget, identity: PeerIdentity, request: object, kind: type[T], *, preamble: object = None
+) -> tuple[T, ClusterSecrets | None, str]:
     """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.
 
     `preamble` is a message to send first.

@@ -70,7 +70,7 @@ class DirectoryClaim:
     plan: Plan
     origin: str = ""
     applied: ApplyResult = attrs.field(factory=ApplyResult)
-    initial_files: Mapping[NodePlan, "InitialFile"] = attrs.field(factory=dict)
+    initial_files: Mapping[NodePlan, InitialFile] = attrs.field(factory=dict)
 
 
 def launch(

@@ -241,7 +241,7 @@ def _request_node(path: Path, request: Mapping[str, object], timeout_s: float) -
         connection.settimeout(timeout_s)
         try:
             connection.connect(str(path))
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             # The node is reconciled again once it has started.
             return None
         connection.sendall(json.dumps(request).encode())

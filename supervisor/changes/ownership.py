@@ -158,5 +158,5 @@ def _find_file_obstacle(uid: int, gid: int, groups: list[int], directory: Path, 
         return subprocess.check_output(
             command, user=uid, group=gid, extra_groups=groups, stderr=subprocess.DEVNULL, text=True
         ).strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return f"cannot run pycluster with {sys.executable}"

@@ -72,7 +72,7 @@ def _plan_new_host(options: UpOptions, seen: Observation) -> Plan:
     return attrs.evolve(plan, config=config, record=record, named_users=[*users.declared], notes=notes)
 
 
-def adopt_description(config: ClusterConfig, cluster: "ClusterInfoReply") -> tuple[ClusterConfig, list[str]]:
+def adopt_description(config: ClusterConfig, cluster: ClusterInfoReply) -> tuple[ClusterConfig, list[str]]:
     """Give a joining host the ports as the cluster describes them. Return the config and messages."""
     common = cluster.cluster_map.settings
     config = config.with_cluster_wide_settings(common)

@@ -30,7 +30,7 @@ class CpuThrottling(NamedTuple):
     periods: int
     throttled_periods: int
 
-    def ratio_since(self, before: "CpuThrottling") -> float:
+    def ratio_since(self, before: CpuThrottling) -> float:
         """Return the share of the periods since `before` that were throttled."""
         return (self.throttled_periods - before.throttled_periods) / max(self.periods - before.periods, 1)
 

@@ -222,7 +222,7 @@ class ClusterConfig(Topology):
         names = (self.public_host, *bind_hosts, self.console_bind, *announced, *self.tls_names)
         return tuple(dict.fromkeys(name for name in names if name))
 
-    def with_cluster_wide_settings(self, common: "ClusterSettings") -> Self:
+    def with_cluster_wide_settings(self, common: ClusterSettings) -> Self:
         """Return a copy with the cluster-wide settings from the cluster map, and without deleted users."""
         values = {
             each.name: ClusterWideValue(value=each.value, version=each.version) for each in common.entries

@@ -22,23 +22,23 @@ DATABASES_COUNT = "number of databases"
 """The value of `cluster-databases`."""
 
 
-def committed_facts(settings: "ClusterSettings") -> dict[str, str]:
+def committed_facts(settings: ClusterSettings) -> dict[str, str]:
     """Return the facts in a cluster map's settings."""
     return facts_among({each.name: each.value for each in settings.entries})
 
 
-def received_facts(config: "ClusterConfig") -> dict[str, str]:
+def received_facts(config: ClusterConfig) -> dict[str, str]:
     """Return the facts that a host has received."""
     return facts_among({name: each.value for name, each in config.common.items()})
 
 
-def closed_nodes(config: "ClusterConfig") -> "list[NodePlan]":
+def closed_nodes(config: ClusterConfig) -> list[NodePlan]:
     """Return this host's nodes whose port the cluster has closed, including replicas that never joined."""
     closed = {each.value for name, each in config.common.items() if name.startswith(TOMBSTONE_PREFIX)}
     return [plan for plan in config.nodes if plan.plain_port and closed & {plan.node_id, plan.replica_of}]
 
 
-def is_redis_shard(config: "ClusterConfig", port: int) -> bool:
+def is_redis_shard(config: ClusterConfig, port: int) -> bool:
     """Return whether any host serves the shard of `port` at a Redis port."""
     if port in config.port_numbers("redis"):
         return True
@@ -70,6 +70,6 @@ def differences(before: Facts, after: Facts) -> dict[str, str]:
     }
 
 
-def has_description(config: "ClusterConfig") -> bool:
+def has_description(config: ClusterConfig) -> bool:
     """Return whether the map holds the facts. A host that never had a bus port keeps them in its files."""
     return bool(config.bus_port or received_facts(config))

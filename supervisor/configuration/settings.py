@@ -34,7 +34,7 @@ OUTPUT_BUFFER_SETTING = "client-output-buffer-limit"
 
 
 @contextmanager
-def trial_engine(settings: Mapping[str, str], *, member: bool = False) -> "Iterator[Engine]":
+def trial_engine(settings: Mapping[str, str], *, member: bool = False) -> Iterator[Engine]:
     """Yield a temporary engine that has these settings and their users, but does not listen.
 
     With `member`, the engine has the defaults of a cluster node.

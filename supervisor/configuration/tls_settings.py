@@ -85,7 +85,7 @@ def _check_certificate(settings: Mapping[str, str], *, between_hosts: bool, is_n
     return [*leaf_warnings, *_authority_warnings(files, now_s)]
 
 
-def _authority_warnings(files: "TlsFiles", now_s: float) -> list[str]:
+def _authority_warnings(files: TlsFiles, now_s: float) -> list[str]:
     """Warn of expiring CAs. They never prevent a start, because peers may build another chain."""
     from pycluster.runtime.certificate_chains import read_chains
     from pycluster.runtime.certificates import CertificateError

@@ -125,7 +125,7 @@ def _normalize(name: str, value: str) -> str:
 
     try:
         return read_setting(name, value)
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return value
 
 

@@ -180,7 +180,7 @@ def _configured_users(directory: ClusterDirectory, config: ClusterConfig, name: 
     try:
         with trial_engine(settings_at_startup(directory, config, plan).values) as engine:
             return frozenset(split_lines(engine.users_text().decode("utf-8", "replace")))
-    except (InputError, ConfigFileError, OSError):
+    except InputError, ConfigFileError, OSError:
         return frozenset()
 
 

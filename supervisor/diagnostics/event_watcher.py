@@ -120,7 +120,7 @@ class EventWatcher:
             if stamp == self._stamp:
                 return []
             cluster_map = load_cluster_map(self._directory)
-        except (OSError, SupervisorError):
+        except OSError, SupervisorError:
             # The file is being written, or has been deleted.
             return []
         before, self._cluster_map, self._stamp = self._cluster_map, cluster_map, stamp

@@ -45,7 +45,7 @@ def collect_recent_history(directory: ClusterDirectory) -> tuple[FailoverHistory
         # The map is read first, so that the history has had time to record all of its primaries.
         cluster_map = load_cluster_map(directory)
         saved_unix_ms = int((directory.path / STATE_FILE_NAME).stat().st_mtime * 1_000)
-    except (SupervisorError, OSError):
+    except SupervisorError, OSError:
         return collect_history(directory, bytes_max=STATUS_BYTES_MAX), None
     since_unix_ms = clock.unix_ms() - LOSS_REPORT_WINDOW_MS
     for voters_only in (True, False):  # the other hosts are only needed to fill a gap

@@ -85,7 +85,7 @@ def _unsaved_data_warning(directory: ClusterDirectory) -> str:
     )
 
 
-def recover_subcommand(cluster_map: "ClusterMap", disconnected: Collection[str] = ()) -> str:
+def recover_subcommand(cluster_map: ClusterMap, disconnected: Collection[str] = ()) -> str:
     """Return a `recover` that names all unreachable hosts, as together they may hold every copy of a shard.
 
     `disconnected` holds the ids of the hosts that this bus cannot connect to. If the remaining hosts do not
@@ -97,14 +97,14 @@ def recover_subcommand(cluster_map: "ClusterMap", disconnected: Collection[str] 
     return " ".join(["recover", *(f"--lost {host_id:.8}" for host_id in sorted(lost))])
 
 
-def is_needed_for_quorum(cluster_map: "ClusterMap", host_id: str) -> bool:
+def is_needed_for_quorum(cluster_map: ClusterMap, host_id: str) -> bool:
     """Return whether the other hosts would lose their quorum if this host stopped."""
     live_hosts = {host.host_id for host in cluster_map.hosts if not host.is_fenced}
     others = live_hosts - {host_id}
     return bool(others) and cluster_map.has_quorum(live_hosts) and not cluster_map.has_quorum(others)
 
 
-def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
+def describe_hosts(host: HostState, *, is_up: bool) -> list[str]:
     """Describe each host and the cluster's fault tolerance. Return nothing for a single or removed host.
 
     If the bus `is_up`, also report connection problems, and shards whose writes are acknowledged only on the
@@ -120,7 +120,7 @@ def describe_hosts(host: "HostState", *, is_up: bool) -> list[str]:
     return lines
 
 
-def single_host_ack_warnings(cluster_map: "ClusterMap") -> list[str]:
+def single_host_ack_warnings(cluster_map: ClusterMap) -> list[str]:
     """Warn about shards whose in-sync replicas are all on the primary's host, although other hosts have
     replicas.
     """
@@ -138,7 +138,7 @@ def single_host_ack_warnings(cluster_map: "ClusterMap") -> list[str]:
     return lines
 
 
-def format_host_lines(cluster_map: "ClusterMap", host_id: str, problems: Mapping[str, str]) -> list[str]:
+def format_host_lines(cluster_map: ClusterMap, host_id: str, problems: Mapping[str, str]) -> list[str]:
     """Describe the hosts as seen by `host_id`. `problems` holds its connection errors by host id."""
     lines = []
     for host in cluster_map.hosts:

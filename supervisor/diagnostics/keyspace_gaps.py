@@ -23,12 +23,12 @@ class KeyspaceGaps:
     ports: tuple[int, ...] = ()
 
     @classmethod
-    def find(cls, config: ClusterConfig, owners: Collection["ShardRecord | NodeRecord"]) -> Self:
+    def find(cls, config: ClusterConfig, owners: Collection[ShardRecord | NodeRecord]) -> Self:
         """Return the slots, and the ports of this host, that none of the `owners` serves."""
         ports = {*config.relayed_ports} - {each.plain_port for each in owners}
         return cls(unassigned_slots(slots for each in owners for slots in each.slots), tuple(sorted(ports)))
 
-    def including(self, owners: Iterable["ShardRecord"]) -> Self:
+    def including(self, owners: Iterable[ShardRecord]) -> Self:
         """Return a copy with the slots and ports of `owners` added."""
         slots, ports = [*self.slots], {*self.ports}
         for each in owners:
@@ -42,7 +42,7 @@ class KeyspaceGaps:
         slots = [f"--lost-slots {','.join(map(str, self.slots))}"] if self.slots else []
         return " ".join(["restore BACKUP", *slots, *(f"--lost-port {port}" for port in self.ports)])
 
-    def __or__(self, other: "KeyspaceGaps") -> Self:
+    def __or__(self, other: KeyspaceGaps) -> Self:
         ports = tuple(sorted({*self.ports, *other.ports}))
         return attrs.evolve(self, slots=normalize_ranges([*self.slots, *other.slots]), ports=ports)
 

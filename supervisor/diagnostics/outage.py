@@ -43,7 +43,7 @@ class Outage:
     reason: str
     node_state: str = CUT_OFF
 
-    def with_recover_command(self, host: "HostState", format_cmd: Callable[[str], str]) -> "Outage":
+    def with_recover_command(self, host: HostState, format_cmd: Callable[[str], str]) -> Outage:
         """Name the unreachable hosts in the advice, once they account for the loss of the quorum. Blocks.
 
         A bus that is down cannot reach any host, so its last message would blame healthy hosts.
@@ -105,7 +105,7 @@ def without_serving_state(nodes: tuple[NodeReport, ...], state: str) -> tuple[No
     return tuple(attrs.evolve(node, state=state) if node.state == SERVING else node for node in nodes)
 
 
-def _is_bus_down(host: "HostState") -> bool:
+def _is_bus_down(host: HostState) -> bool:
     # A bus in another PID namespace is invisible, but holds its lock.
     return host.bus.is_suspended() if host.bus else not is_locked(host.directory.bus_pid_file)
 

@@ -30,7 +30,7 @@ def running_versions(directory: ClusterDirectory, config: ClusterConfig) -> dict
     }
 
 
-def known_versions(host: "HostState") -> dict[str, str]:
+def known_versions(host: HostState) -> dict[str, str]:
     """Return the versions of this host's processes and of the other hosts known to the bus."""
     versions = running_versions(host.directory, host.config)
     if BUS in versions and host.versions is not None:

@@ -199,7 +199,7 @@ def has_auto_placement(directory: ClusterDirectory) -> bool:
         return False
 
 
-def multi_host_state(directory: ClusterDirectory) -> "PersistentState | None":
+def multi_host_state(directory: ClusterDirectory) -> PersistentState | None:
     """Return the bus's persistent state if it is readable and lists other hosts, otherwise None."""
     try:
         state = load_persistent_state(directory)
@@ -262,7 +262,7 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
         raise StartError(f"{path}: {exc}") from exc
 
 
-def to_planned_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> "list[PlannedNode]":
+def to_planned_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> list[PlannedNode]:
     """Convert node plans to the type that the bus expects."""
     from pycluster.cluster.plan import PlannedNode
 
@@ -303,12 +303,12 @@ def nodes_missing_from_config(directory: ClusterDirectory, config: ClusterConfig
     )
 
 
-def load_cluster_map(directory: ClusterDirectory) -> "ClusterMap":
+def load_cluster_map(directory: ClusterDirectory) -> ClusterMap:
     """Return this host's latest known cluster map. Raises `SupervisorError`."""
     return load_persistent_state(directory).committed_map
 
 
-def load_persistent_state(directory: ClusterDirectory) -> "PersistentState":
+def load_persistent_state(directory: ClusterDirectory) -> PersistentState:
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import load

@@ -32,7 +32,7 @@ class Duty:
         """The name of the duty's fact."""
         return f"host {self.host_id} {self.kind}"
 
-    def replaces(self, other: "Duty") -> bool:
+    def replaces(self, other: Duty) -> bool:
         """Return whether this duty can replace `other`."""
         return self.kind == other.kind and (self.kind == BACKUPS or self.subject == other.subject)
 
@@ -62,7 +62,7 @@ def duties_in(facts: Facts) -> Iterator[Duty]:
             yield Duty(host_id, kind, subject)
 
 
-def ended_duties(cluster_map: "ClusterMap", leaving: Collection[str] = ()) -> list[Duty]:
+def ended_duties(cluster_map: ClusterMap, leaving: Collection[str] = ()) -> list[Duty]:
     """Return the duties that no host performs once `leaving` and the draining hosts have left."""
     duties = [*duties_in(committed_facts(cluster_map.settings))]
     staying = cluster_map.hosts_by_id.keys() - ({*leaving, *cluster_map.draining_hosts} if leaving else set())
@@ -71,7 +71,7 @@ def ended_duties(cluster_map: "ClusterMap", leaving: Collection[str] = ()) -> li
     ]
 
 
-def check_duties_continue(cluster_map: "ClusterMap", leaving: Collection[str]) -> None:
+def check_duties_continue(cluster_map: ClusterMap, leaving: Collection[str]) -> None:
     """Raise `InputError` if a duty of the `leaving` hosts cannot move to another host."""
     for duty in ended_duties(cluster_map, leaving):
         if duty.host_id in leaving:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 ID_PREFIX_LENGTH_MIN = 4
 
 
-def find_host(name: str, cluster_map: "ClusterMap", *, label: str) -> "HostRecord":
+def find_host(name: str, cluster_map: ClusterMap, *, label: str) -> HostRecord:
     """Find a host by address or id prefix. Raise `InputError`, which starts with `label`, unless exactly one
     host matches.
     """
@@ -25,7 +25,7 @@ def find_host(name: str, cluster_map: "ClusterMap", *, label: str) -> "HostRecor
     return found[0]
 
 
-def matching_hosts(name: str, cluster_map: "ClusterMap") -> list["HostRecord"]:
+def matching_hosts(name: str, cluster_map: ClusterMap) -> list[HostRecord]:
     """Return the hosts that have this address or id prefix."""
     return [
         host

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
-def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
+def open_running_cluster(path: Path) -> tuple[ClusterDirectory, ClusterConfig]:
     """Load the cluster in a directory. Raises `SupervisorError` if none of its nodes is running."""
     from pycluster.supervisor.directory import adoption
 
@@ -22,7 +22,7 @@ def open_running_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]"
     return directory, config
 
 
-def describe_no_running_node(directory: "ClusterDirectory", path: Path) -> str:
+def describe_no_running_node(directory: ClusterDirectory, path: Path) -> str:
     """Describe a cluster without a running local node, and the fix. `path` is the directory as given."""
     from pycluster.supervisor.directory import adoption
 
@@ -35,7 +35,7 @@ def describe_no_running_node(directory: "ClusterDirectory", path: Path) -> str:
     )
 
 
-def open_cluster(path: Path) -> "tuple[ClusterDirectory, ClusterConfig]":
+def open_cluster(path: Path) -> tuple[ClusterDirectory, ClusterConfig]:
     """Load the cluster in a directory. Raises `InputError` if there is none.
 
     If `restart --rolling` is replacing the supervisor, this waits for the new one.

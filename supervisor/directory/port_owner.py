@@ -40,5 +40,5 @@ def port_owner_suffix(port: int) -> str:
         if ClusterDirectory(cluster).config_file.exists():
             return f" by the cluster in {cluster}"
         return f" by {process.name()}, pid {process.pid}"
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return ""

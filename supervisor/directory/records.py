@@ -87,7 +87,7 @@ def read_record(path: Path) -> dict[str, Any]:
     """Return the JSON object in a file, or an empty dict if the file is missing or incomplete."""
     try:
         record = json.loads(path.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return record if isinstance(record, dict) else {}
 

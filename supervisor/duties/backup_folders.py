@@ -106,7 +106,7 @@ def is_owned_directory(path: Path) -> bool:
     """True if `path` is a directory of this user, and not a symlink."""
     try:
         _check_directory(path, path.lstat())
-    except (ForeignDirectoryError, FileNotFoundError):
+    except ForeignDirectoryError, FileNotFoundError:
         return False
     return True
 

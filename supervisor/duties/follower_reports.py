@@ -74,7 +74,7 @@ class FollowerReport:
         return self.state != STOPPED and self.age_s < SILENT_AFTER_S
 
 
-def report_holders(config: ClusterConfig, cluster_map: "ClusterMap") -> list[NodeState[Any]]:
+def report_holders(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodeState[Any]]:
     """Return the primary that owns the hash in each keyspace: the sharded one and those of single ports."""
     slot = key_slot(REPORTS_KEY.encode())
     return [

@@ -58,7 +58,7 @@ class FollowerSettings:
             return None
         except OSError as exc:
             raise file_error(f"cannot read {path}", exc) from exc
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             # The cause may quote a password.
             raise InputError(f"{path} is corrupt; run `up` with --follow and --follow-table again") from None
 

@@ -42,7 +42,7 @@ class MetricsPage:
             lines = self._metrics[name] = [f"# HELP {name} {help_text}\n# TYPE {name} {kind}"]
         return lines
 
-    def series(self, **labels: str) -> "Series":
+    def series(self, **labels: str) -> Series:
         """Return a writer for samples with these labels."""
         return Series(self, format_labels(**labels))
 
@@ -59,7 +59,7 @@ class Series:
     page: MetricsPage
     labels: str
 
-    def with_labels(self, **labels: str) -> "Series":
+    def with_labels(self, **labels: str) -> Series:
         """Return a writer with additional labels."""
         return Series(self.page, ",".join(filter(None, (self.labels, format_labels(**labels)))))
 

@@ -133,7 +133,7 @@ class NodeInfo:
         """The replication offset in bytes."""
         return self.number("master_repl_offset")
 
-    def lag_behind(self, primary: "NodeInfo") -> int:
+    def lag_behind(self, primary: NodeInfo) -> int:
         """Return the replication lag in bytes."""
         # The two offsets were sampled at different times, so the difference may be negative.
         return max(primary.offset - self.offset, 0)

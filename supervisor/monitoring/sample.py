@@ -44,7 +44,7 @@ def local_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> list[NodeSt
     ]
 
 
-def locate_node(config: ClusterConfig, node: "NodeRecord | MemberRecord", plain_port: int) -> NodeState[Any]:
+def locate_node(config: ClusterConfig, node: NodeRecord | MemberRecord, plain_port: int) -> NodeState[Any]:
     """Return a local or remote node, ready to be queried. This decides how every tool reaches a node.
 
     `node` comes from a view or from `ClusterMap.addressed_member`.
@@ -65,7 +65,7 @@ def on_same_host(one: NodeRecord, other: NodeRecord) -> bool:
     return (one.bus_host, one.bus_port) == (other.bus_host, other.bus_port)
 
 
-def all_nodes(config: ClusterConfig, bus: "BusStatus | None") -> list[NodeState[Any]]:
+def all_nodes(config: ClusterConfig, bus: BusStatus | None) -> list[NodeState[Any]]:
     """Return the nodes of this host, followed by the nodes of other hosts that `bus` lists."""
     local_ids = {plan.node_id for plan in config.nodes}
     records = [each.record for each in (bus.nodes if bus else ()) if each.record.node_id not in local_ids]
@@ -79,7 +79,7 @@ class Sample(Generic[R]):
 
     config: ClusterConfig
     nodes: tuple[NodeState[R], ...]
-    bus: "BusStatus | None" = None
+    bus: BusStatus | None = None
     time_s: float = 0.0
     """When the round finished, on trio's clock."""
     proxy_stats: Mapping[int, Mapping[str, Any]] = attrs.field(factory=dict)

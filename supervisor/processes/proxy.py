@@ -178,7 +178,7 @@ class ProxyManager(HelperManager):
                 successor = await self._forker.fork({**request, "record": str(record)}, [inherited.fileno()])
             try:
                 await self._send(connection, config)
-            except (NoAnswerError, StartError, OSError):
+            except NoAnswerError, StartError, OSError:
                 connection.close()
                 await self._terminate(successor)
                 await trio.Path(record).unlink(missing_ok=True)

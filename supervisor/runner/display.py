@@ -65,7 +65,7 @@ class Display(ABC):
         self._events = LineQueue(self._print_events)
         """The output may be a file on a stalled disk, which must not block the running supervisor."""
 
-    def show_event(self, child: "Child", event: "ChildEvent", report: Callable[[], ClusterReport]) -> None:
+    def show_event(self, child: Child, event: ChildEvent, report: Callable[[], ClusterReport]) -> None:
         """Display a child's lifecycle event. `report` builds the cluster state, which only startup needs."""
         if child.plan is None and event.name == "SERVING" and not child.restarts:
             # Clients do not need the bus, so only its restarts are shown, not its first start.
@@ -149,7 +149,7 @@ class Display(ABC):
         """Restore the terminal. Idempotent."""
 
     @abstractmethod
-    def _show_progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None: ...
+    def _show_progress(self, child: Child, event: ChildEvent, report: ClusterReport) -> None: ...
 
     @abstractmethod
     def _finish_table(self, report: ClusterReport) -> None: ...
@@ -175,7 +175,7 @@ class PlainDisplay(Display):
         self._shown: set[str] = set()
         self._widths: Sequence[int] = INITIAL_WIDTHS
 
-    def _show_progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+    def _show_progress(self, child: Child, event: ChildEvent, report: ClusterReport) -> None:
         if child.plan is None:
             return
         if event.name in ("EXITED", "FAILED", "LOADING"):
@@ -221,7 +221,7 @@ class LiveDisplay(Display):
     def close(self) -> None:
         self._live.stop()
 
-    def _show_progress(self, child: "Child", event: "ChildEvent", report: ClusterReport) -> None:
+    def _show_progress(self, child: Child, event: ChildEvent, report: ClusterReport) -> None:
         self._live.update(rich_table(report, width=self._live.console.width), refresh=True)
 
     def _finish_table(self, report: ClusterReport) -> None:
@@ -234,7 +234,7 @@ def make_display(options: DisplayOptions) -> Display:
     return LiveDisplay(options) if sys.stdout.isatty() else PlainDisplay(options)
 
 
-def describe_event(child: "Child", event: "ChildEvent") -> str:
+def describe_event(child: Child, event: ChildEvent) -> str:
     """Describe a child's lifecycle event in one line."""
     text = child.exit_description if event.name == "EXITED" else event.value
     if event.name in ("STARTED", "ADOPTED") and child.identity:
@@ -242,7 +242,7 @@ def describe_event(child: "Child", event: "ChildEvent") -> str:
     return f"{child.name} {text}"
 
 
-def rich_table(report: ClusterReport, *, width: int) -> "Table":
+def rich_table(report: ClusterReport, *, width: int) -> Table:
     """Build the node table for a terminal of this width."""
     from rich.table import Table
     from rich.text import Text

@@ -1,7 +1,5 @@
 """Typical redis-py calls, used to compare this client's results with redis-py's."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """A blocking wrapper around the async client, so that both clients can run the same redis-py idioms."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterator, Awaitable
 from typing import Any

@@ -1,7 +1,5 @@
 """A fake server with scripted replies, for behaviour that a real server cannot produce on demand."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Runs one test scenario with each kind of client: blocking, trio and asyncio."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any

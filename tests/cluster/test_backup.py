@@ -77,7 +77,7 @@ class BackgroundWriter:
     def counters(self) -> list[int]:
         return [int(self._client.get(f"{self._prefix}:{number}") or 0) for number in range(COUNTERS)]
 
-    def __enter__(self) -> "BackgroundWriter":
+    def __enter__(self) -> BackgroundWriter:
         self._thread.start()
         wait_until(lambda: self.write_count > COUNTERS, "the first writes")
         return self

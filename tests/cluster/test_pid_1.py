@@ -55,7 +55,7 @@ def children(parent: int) -> dict[int, bytes]:
         try:
             if f"\nPPid:\t{parent}\n".encode() in (folder / "status").read_bytes():
                 found[int(folder.name)] = (folder / "cmdline").read_bytes()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
     return found
 

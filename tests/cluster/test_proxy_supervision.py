@@ -46,10 +46,10 @@ class Connection:
         try:
             self._socket.sendall(f"{command}\r\n".encode())
             return self._replies.readline().decode().strip()
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return ""
 
-    def __enter__(self) -> "Connection":
+    def __enter__(self) -> Connection:
         return self
 
     def __exit__(self, *_exception: object) -> None:

@@ -133,7 +133,7 @@ invalid_rules: Arguments = st.sampled_from(
 users: Arguments = st.sampled_from([*USERS, *USERS, *USERS, b"nobody", b"a b", b""])
 
 
-def _acl(name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
+def _acl(name: bytes, *parts: bytes | Arguments | Commands) -> Commands:
     return command(b"ACL", keyword(name), *parts)
 
 

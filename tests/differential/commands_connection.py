@@ -26,7 +26,7 @@ unknown_clients: Arguments = st.sampled_from(
 )
 
 
-def _client(name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
+def _client(name: bytes, *parts: bytes | Arguments | Commands) -> Commands:
     return command(b"CLIENT", keyword(name), *parts)
 
 

@@ -72,7 +72,7 @@ command_names: Arguments = st.sampled_from(
 log_kinds: Arguments = st.sampled_from([b"slow", b"LARGE-REQUEST", b"large-reply", b"junk", b""])
 
 
-def _with_subcommand(container: bytes, name: bytes, *parts: "bytes | Arguments | Commands") -> Commands:
+def _with_subcommand(container: bytes, name: bytes, *parts: bytes | Arguments | Commands) -> Commands:
     return command(container, keyword(name), *parts)
 
 

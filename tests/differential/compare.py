@@ -125,7 +125,7 @@ class Within:
         one, other = int(ours.text), int(theirs.text)
         return one == other or (one > 0 and other > 0 and abs(one - other) <= self.tolerance)
 
-    def widened(self, skew_s: float) -> "Within":
+    def widened(self, skew_s: float) -> Within:
         """Return a copy with a larger tolerance, for times from servers that ran ``skew_s`` seconds
         apart.
         """

@@ -24,7 +24,7 @@ class FakeReplica:
     _marker_count: int = attrs.field(default=0, init=False)
     _publisher: Wire = attrs.field(init=False)
 
-    def __enter__(self) -> "FakeReplica":
+    def __enter__(self) -> FakeReplica:
         self._publisher = self._server.connect()
         self._socket = socket.create_connection(("127.0.0.1", self._server.port), timeout=REPLY_TIMEOUT_S)
         # By default Valkey waits for more replicas before it creates the snapshot.

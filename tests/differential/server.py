@@ -170,7 +170,7 @@ def _answers_ping(server: Server) -> bool:
             # If another process took the port, ours exits, so check that it is still running.
             if not reply.startswith(b"-LOADING "):
                 return reply == b"+PONG\r\n" and server.process.poll() is None
-        except (OSError, WireError):
+        except OSError, WireError:
             pass
         time.sleep(0.01)
     return False

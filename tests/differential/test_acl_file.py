@@ -14,7 +14,7 @@ user bob off
 
 
 @pytest.fixture(name="servers", scope="module")
-def _servers(tmp_path_factory: pytest.TempPathFactory) -> "Iterator[list[tuple[Server, Path]]]":
+def _servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[tuple[Server, Path]]]:
     started = []
     for start in (start_subject, start_oracle):
         folder = tmp_path_factory.mktemp("acl")
@@ -31,13 +31,13 @@ def _call(server: Server, *args: str) -> bytes:
         return wire.call(*(word.encode() for word in args)).raw
 
 
-def _call_both(servers: "list[tuple[Server, Path]]", *args: str) -> bytes:
+def _call_both(servers: list[tuple[Server, Path]], *args: str) -> bytes:
     ours, theirs = (_call(server, *args).replace(str(file).encode(), b"FILE") for server, file in servers)
     assert ours == theirs
     return ours
 
 
-def test_users_are_loaded_at_startup_and_by_acl_load(servers: "list[tuple[Server, Path]]") -> None:
+def test_users_are_loaded_at_startup_and_by_acl_load(servers: list[tuple[Server, Path]]) -> None:
     assert b"ada" in _call_both(servers, "ACL", "LIST")
     for _server, file in servers:
         file.write_text(USERS.replace("bob off", "eve on nopass +@all"))
@@ -46,7 +46,7 @@ def test_users_are_loaded_at_startup_and_by_acl_load(servers: "list[tuple[Server
 
 
 def test_acl_load_with_invalid_line_reports_errors_and_changes_nothing(
-    servers: "list[tuple[Server, Path]]",
+    servers: list[tuple[Server, Path]],
 ) -> None:
     before = _call_both(servers, "ACL", "LIST")
     for invalid_line in ("usr x", "user x foo", "user x +foo -bar", "user bob", "user x #1", "user a\tb"):
@@ -59,7 +59,7 @@ def test_acl_load_with_invalid_line_reports_errors_and_changes_nothing(
     assert b"opening file 'FILE': No such file" in _call_both(servers, "ACL", "LOAD")
 
 
-def test_acl_save_and_load_round_trip(servers: "list[tuple[Server, Path]]") -> None:
+def test_acl_save_and_load_round_trip(servers: list[tuple[Server, Path]]) -> None:
     _call_both(
         servers, "ACL", "SETUSER", "zoe", "on", ">a b", "%RW~x", "db=1", "+@all", "-@dangerous", "(~y +set)"
     )
@@ -74,7 +74,7 @@ def test_acl_save_and_load_round_trip(servers: "list[tuple[Server, Path]]") -> N
 
 
 def test_acl_load_replies_before_disconnecting_a_removed_user(
-    servers: "list[tuple[Server, Path]]",
+    servers: list[tuple[Server, Path]],
 ) -> None:
     results = []
     for server, file in servers:

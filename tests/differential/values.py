@@ -255,7 +255,7 @@ def mangled(draw: st.DrawFn, commands: Commands) -> Argv:
 _MANGLING = st.sampled_from(["none"] * 16 + ["drop", "append", "insert", "exchange"])
 
 
-def _flatten(parts: "tuple[bytes | Argv, ...] | list[Argv]") -> Argv:
+def _flatten(parts: tuple[bytes | Argv, ...] | list[Argv]) -> Argv:
     flat: list[bytes] = []
     for part in parts:
         if isinstance(part, bytes):

@@ -26,7 +26,7 @@ class Frame:
 
     head: bytes
     payload: bytes = b""
-    items: "tuple[Frame, ...]" = ()
+    items: tuple[Frame, ...] = ()
 
     @property
     def kind(self) -> bytes:
@@ -55,7 +55,7 @@ class Frame:
         """The content of a scalar, without RESP framing."""
         return (self.payload or self.head[1:])[:-2]
 
-    def __iter__(self) -> "Iterator[Frame]":
+    def __iter__(self) -> Iterator[Frame]:
         return iter(self.items)
 
 
@@ -146,7 +146,7 @@ class Wire:
         if resp != 2:
             self.call(b"HELLO", b"%d" % resp)
 
-    def __enter__(self) -> "Wire":
+    def __enter__(self) -> Wire:
         return self
 
     def __exit__(self, *_exc: object) -> None:
@@ -229,6 +229,6 @@ class Wire:
                 self.closed = not received
             if events & select.POLLOUT and not self.closed:
                 unsent = unsent[self._socket.send(unsent) :]
-        except (ConnectionResetError, BrokenPipeError):
+        except ConnectionResetError, BrokenPipeError:
             self.closed = True
         return unsent

@@ -132,7 +132,7 @@ class Writer(BackgroundClient):
                 host, _, port = parts[2].rpartition(":")
                 self._address_by_key[key] = host, int(port)
                 return False
-        except (redis.RedisError, OSError):
+        except redis.RedisError, OSError:
             pass
         else:
             return True

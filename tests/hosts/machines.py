@@ -46,7 +46,7 @@ class Host(chaos_hosts.Host):
         """Run `down`."""
         self.cli.succeed("down")
 
-    def with_cli(self, cli: CommandLine) -> "Host":
+    def with_cli(self, cli: CommandLine) -> Host:
         """Return a host on the same machine with another installation or directory."""
         host = Host(self.machine, cli.path, self.setup)
         host.cli = cli

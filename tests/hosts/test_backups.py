@@ -54,7 +54,7 @@ def set_everywhere(host: Host, value: str) -> bool:
 
     try:
         host.setup.client_machine.run(write)
-    except (redis.RedisError, redis.exceptions.RedisClusterException):
+    except redis.RedisError, redis.exceptions.RedisClusterException:
         return False
     return True
 

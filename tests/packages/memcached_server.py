@@ -21,7 +21,7 @@ class MemcachedCluster:
     def __init__(self) -> None:
         self._cluster = LocalCluster(nodes=2, replicas=1, memcached_port=0)
 
-    def __enter__(self) -> "MemcachedCluster":
+    def __enter__(self) -> MemcachedCluster:
         self._cluster.start()
         return self
 

@@ -176,7 +176,7 @@ def evaluate(case: str, cache: Any, server: Any) -> tuple[Any, dict[str, Any]]:
         with warnings.catch_warnings():
             warnings.simplefilter("error", RuntimeWarning)
             result = eval(case, names)
-    except (LockError, redis.exceptions.LockError):
+    except LockError, redis.exceptions.LockError:
         result = "LockError"
     except RuntimeWarning:
         result = "warning"

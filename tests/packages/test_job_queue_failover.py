@@ -44,7 +44,7 @@ def produce(send):
         while True:
             try:
                 send(number)
-            except (redis.ConnectionError, dramatiq.errors.BrokerConnectionError):
+            except redis.ConnectionError, dramatiq.errors.BrokerConnectionError:
                 continue
             break
 

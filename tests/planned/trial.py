@@ -139,7 +139,7 @@ class Trial:
         with client:
             try:
                 return dict(client.info())
-            except (redis.RedisError, OSError):
+            except redis.RedisError, OSError:
                 return {}
 
     def is_sync_requested(self, primary: Node) -> bool:

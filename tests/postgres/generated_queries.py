@@ -76,7 +76,7 @@ class CustomerRow(Base):
     __tablename__ = "customers"
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
     region: orm.Mapped[str]
-    orders: orm.Mapped[list["OrderRow"]] = orm.relationship(order_by="OrderRow.id", viewonly=True)
+    orders: orm.Mapped[list[OrderRow]] = orm.relationship(order_by="OrderRow.id", viewonly=True)
 
 
 class ProductRow(Base):

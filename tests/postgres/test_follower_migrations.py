@@ -33,7 +33,7 @@ def long_transaction(database):
 def is_writable(database, table):
     try:
         database.execute(f"UPDATE {table} SET id = id")
-    except (psycopg.errors.ObjectNotInPrerequisiteState, psycopg.errors.InvalidColumnReference):
+    except psycopg.errors.ObjectNotInPrerequisiteState, psycopg.errors.InvalidColumnReference:
         return False
     return True
 

@@ -134,7 +134,7 @@ class LockStepNetwork:
         threads = {thread for folder in self._thread_folders for thread in folder.iterdir()}
         try:
             statuses = [(thread / "status").read_text() for thread in sorted(threads - self._ignored_threads)]
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return None
         if not all("State:\tS" in status for status in statuses):
             return None

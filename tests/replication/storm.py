@@ -34,9 +34,9 @@ class Member:
     peer: Peer
     proxy: TcpProxy
     """Forwards to the server's current port."""
-    primary: "Member | None" = None
+    primary: Member | None = None
 
-    def replicate_from(self, primary: "Member | None") -> None:
+    def replicate_from(self, primary: Member | None) -> None:
         """Replicate from another member, or become a primary if `primary` is None."""
         self.primary = primary
         if primary is None:

@@ -54,7 +54,7 @@ class Export:
 
     import_id: int
     slots: frozenset[int]
-    target: "SimulatedNode"
+    target: SimulatedNode
     pending: list[int]
     total: int
     target_offset: int = 0
@@ -76,10 +76,10 @@ def find_import(cluster_map: ClusterMap | None, import_id: int) -> tuple[ShardRe
 class Exports:
     """All migrations in progress. They advance on every replication tick."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
 
-    def advance(self, process: "SimulatedNode") -> None:
+    def advance(self, process: SimulatedNode) -> None:
         """Advance a primary's export and its cleanup of unowned slots."""
         if process.needs_cleanup and self._world.rng.random() < CLEANUP_PROBABILITY:
             self._delete_unowned_keys(process)
@@ -98,7 +98,7 @@ class Exports:
             host.deliver_state(process)
             host.run_core()
 
-    def report(self, process: "SimulatedNode") -> ExportReport | None:
+    def report(self, process: SimulatedNode) -> ExportReport | None:
         """Return the progress of a node's export, or None if it has none."""
         export = process.export
         if export is None:
@@ -117,9 +117,7 @@ class Exports:
             problem=export.problem,
         )
 
-    def _send_keys(
-        self, process: "SimulatedNode", directive: ExportDirective, slot_import: SlotImport
-    ) -> None:
+    def _send_keys(self, process: SimulatedNode, directive: ExportDirective, slot_import: SlotImport) -> None:
         if process.export is None or process.export.import_id != directive.import_id:
             process.export = self._connect(process, directive)
         export = process.export
@@ -136,7 +134,7 @@ class Exports:
         export.pending = export.pending[count:]
         export.target_offset = len(export.target.log)
 
-    def _connect(self, process: "SimulatedNode", directive: ExportDirective) -> Export | None:
+    def _connect(self, process: SimulatedNode, directive: ExportDirective) -> Export | None:
         """Start an export if the target is reachable and knows about the import."""
         found = find_import(process.cluster_map, directive.import_id)
         target = None if found is None else self._world.process(found[0].primary)
@@ -154,14 +152,14 @@ class Exports:
             directive.import_id, slots, target, pending, len(pending), len(target.log), directive.ack_replicas
         )
 
-    def clear(self, target: "SimulatedNode", slots: frozenset[int]) -> None:
+    def clear(self, target: SimulatedNode, slots: frozenset[int]) -> None:
         """Delete the target's keys in incoming slots, left over from an earlier attempt or an earlier
         ownership.
         """
         if not slots.isdisjoint(writes_by_slot(target.log, self._world.slot_of)):
             target.log.append(SlotDeletion(slots))
 
-    def _delete_unowned_keys(self, process: "SimulatedNode") -> None:
+    def _delete_unowned_keys(self, process: SimulatedNode) -> None:
         """Delete the keys of slots that the shard neither owns nor imports."""
         shard = process.shard
         if shard is None or shard.plain_port or process.is_paused:
@@ -176,7 +174,7 @@ class Exports:
         if unowned_slots:
             process.log.append(SlotDeletion(frozenset(unowned_slots)))
 
-    def _is_linked(self, source: "SimulatedNode", target: "SimulatedNode") -> bool:
+    def _is_linked(self, source: SimulatedNode, target: SimulatedNode) -> bool:
         network = self._world.network
         return (
             target.is_running

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 RecordKey = tuple[object, ...]
 
 
-def check_history(world: "World") -> None:
+def check_history(world: World) -> None:
     """Check all committed maps, and the histories of all hosts."""
     committed = world.invariants.committed
     promotions: set[RecordKey] = set()

@@ -40,7 +40,7 @@ class SimulatedHost:
     `writes_wait_for_disk`, each client write delays the next one by `disk_ms`, as under `appendfsync always`.
     """
 
-    world: "World"
+    world: World
     host_id: HostId
     disk: PersistentState
     core: Host | None = None

@@ -42,7 +42,7 @@ class Invariants:
         forced_shards: The shards whose loss an operator has accepted.
     """
 
-    world: "World"
+    world: World
     committed: dict[int, ClusterMap] = attrs.field(factory=dict)
     accepted_by: dict[tuple[Ballot, int], set[HostId]] = attrs.field(factory=dict)
     promised: dict[HostId, Ballot] = attrs.field(factory=dict)
@@ -155,7 +155,7 @@ class Invariants:
                     f"S7: a {type(message).__name__} message is too large: {size} bytes"
                 )
 
-    def handle_write(self, process: "SimulatedNode", slot: int | None, write_id: int) -> None:
+    def handle_write(self, process: SimulatedNode, slot: int | None, write_id: int) -> None:
         """S2: a shard has one writer at a time. S3: a committed cluster map names that writer as primary."""
         if self.world.hosts[process.host_id].lease_unsafe_until > self.world.timeline.now:
             # The host's clock was suspended, so only acknowledged writes have any guarantee.
@@ -194,7 +194,7 @@ class Invariants:
             self.slots.handle_write(process, slot, write_id)
         self._record_replicated_prefix(process)
 
-    def handle_accept(self, process: "SimulatedNode") -> None:
+    def handle_accept(self, process: SimulatedNode) -> None:
         """S8: on each host, only the unpaused primary accepts connections on a plain port."""
         shard = process.shard
         assert shard is not None
@@ -214,7 +214,7 @@ class Invariants:
                     f"S8: two processes on host {process.host_id[-2:]} accept on the same plain port"
                 )
 
-    def handle_reply(self, process: "SimulatedNode", write_id: int) -> None:
+    def handle_reply(self, process: SimulatedNode, write_id: int) -> None:
         """S4: when a write is acknowledged, the current primary has it, even if a failover has happened
         since.
         """
@@ -239,7 +239,7 @@ class Invariants:
                     f"S4: {process.incarnation.run_id[-3:]} acknowledged a write that the new primary lacks"
                 )
 
-    def _check_acked_writes_survive(self, process: "SimulatedNode", shard_id: ShardId) -> None:
+    def _check_acked_writes_survive(self, process: SimulatedNode, shard_id: ShardId) -> None:
         """S4: a new primary has every acknowledged write that any available node has."""
         shard = process.shard
         assert shard is not None
@@ -273,7 +273,7 @@ class Invariants:
     def _writes(self, log: Iterable[LogEntry]) -> set[int]:
         return {write_id for each in writes_by_slot(log, self.world.slot_of).values() for write_id in each}
 
-    def _record_replicated_prefix(self, primary: "SimulatedNode") -> None:
+    def _record_replicated_prefix(self, primary: SimulatedNode) -> None:
         """Record the log prefix that the primary and all in-sync replicas have."""
         assert primary.shard is not None
         replicas = [self.world.process(incarnation) for incarnation in primary.shard.in_sync_set]
@@ -286,7 +286,7 @@ class Invariants:
             count = min(len(replica.log) for replica in connected)
             self.replicated_prefix[primary.shard.shard_id] = (primary.log, min(count, len(primary.log)))
 
-    def _check_replicated_prefix_survives(self, process: "SimulatedNode", shard_id: ShardId) -> None:
+    def _check_replicated_prefix_survives(self, process: SimulatedNode, shard_id: ShardId) -> None:
         """S5: writes that all in-sync replicas had are not lost while a stable node still has them."""
         log, count = self.replicated_prefix.pop(shard_id, (process.log, 0))
         if process.log[:count] == log[:count]:

@@ -46,7 +46,7 @@ class SimulatedNode:
         delays: The delays that it has last reported.
     """
 
-    world: "World"
+    world: World
     incarnation: Incarnation
     host_id: str
     log: list[LogEntry]
@@ -196,7 +196,7 @@ class SimulatedNode:
         """Whether the cluster map allows writes again to the slots that were paused for a migration."""
         return slot_import is None or slot_import.pause_version > self.slots_pause_version
 
-    def adopt_history(self, primary: "SimulatedNode") -> bool:
+    def adopt_history(self, primary: SimulatedNode) -> bool:
         """Take the primary's replication id and version if the log has reached the primary's promotion.
 
         Returns whether the replication id has changed.
@@ -244,7 +244,7 @@ class SimulatedNode:
         """Whether the shard's entry names this exact incarnation as primary."""
         return shard.primary == self.incarnation
 
-    def may_replicate_from(self, primary: "SimulatedNode") -> bool:
+    def may_replicate_from(self, primary: SimulatedNode) -> bool:
         """Whether it may replicate from `primary`. Both must have an entry for the shard, and its own must
         name `primary`.
         """

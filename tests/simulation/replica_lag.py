@@ -31,7 +31,7 @@ class ReplicaLagTracker:
     """
 
     up_to_date: tuple[str, ...] = ()
-    _replicas: dict[str, "SimulatedNode"] = attrs.field(factory=dict)
+    _replicas: dict[str, SimulatedNode] = attrs.field(factory=dict)
     _offsets: OffsetHistory = attrs.field(factory=OffsetHistory)
     _next_check: float = 0.0
 
@@ -40,11 +40,11 @@ class ReplicaLagTracker:
         """The offset that a replica must have reached, as the primary writes it to its heartbeat page."""
         return self._offsets.in_sync_offset
 
-    def add_replica(self, replica: "SimulatedNode") -> None:
+    def add_replica(self, replica: SimulatedNode) -> None:
         """Register a replica that has connected."""
         self._replicas[replica.incarnation.run_id] = replica
 
-    def refresh(self, primary: "SimulatedNode", now: float) -> bool:
+    def refresh(self, primary: SimulatedNode, now: float) -> bool:
         """Recompute the up-to-date replicas if a check is due; return whether they changed."""
         if now < self._next_check:
             return False
@@ -70,18 +70,18 @@ class RollbackCheck:
     replaces it in acknowledged mode. Such a replica is promoted at once, and no client has seen those writes.
     """
 
-    world: "World"
+    world: World
     _last: dict[ShardId, tuple[list[LogEntry], int, float]] = attrs.field(factory=dict)
-    _writers: dict[ShardId, "SimulatedNode"] = attrs.field(factory=dict)
+    _writers: dict[ShardId, SimulatedNode] = attrs.field(factory=dict)
     _write_times: dict[int, float] = attrs.field(factory=dict)
 
-    def handle_write(self, primary: "SimulatedNode", shard_id: ShardId, write_id: int) -> None:
+    def handle_write(self, primary: SimulatedNode, shard_id: ShardId, write_id: int) -> None:
         """Record a write that the primary is about to append to its log."""
         now = self._write_times[write_id] = self.world.timeline.now
         self._last[shard_id] = (primary.log, len(primary.log) + 1, now)
         self._writers[shard_id] = primary
 
-    def check(self, primary: "SimulatedNode", shard_id: ShardId) -> None:
+    def check(self, primary: SimulatedNode, shard_id: ShardId) -> None:
         """Check the log of a new primary at its first write."""
         log, length, last = self._last.get(shard_id, (primary.log, 0, 0.0))
         before = self._writers.get(shard_id)
@@ -103,7 +103,7 @@ class RollbackCheck:
                     "another node has"
                 )
 
-    def _has_acknowledged_for(self, node: "SimulatedNode", primary: "SimulatedNode") -> bool:
+    def _has_acknowledged_for(self, node: SimulatedNode, primary: SimulatedNode) -> bool:
         shard = primary.shard
         return self.world.ack_replicas > 0 and shard is not None and node.incarnation in shard.in_sync_set
 
@@ -112,7 +112,7 @@ class RollbackCheck:
         # A slot deletion has no timestamp; it is dated by the write that follows it.
         return self._write_times.get(entry, 0.0) if isinstance(entry, int) else float("inf")
 
-    def available_logs(self, shard_id: ShardId, *, exclude: "SimulatedNode") -> Iterator[Sequence[LogEntry]]:
+    def available_logs(self, shard_id: ShardId, *, exclude: SimulatedNode) -> Iterator[Sequence[LogEntry]]:
         """Yield the logs of nodes that are available, or that restart early enough for the failover to wait
         for them.
         """

@@ -26,14 +26,14 @@ class SlotWriters:
         unchecked: Writes accepted on a host whose clock had been suspended. They may or may not survive.
     """
 
-    world: "World"
-    newest: dict[int, tuple[int, "SimulatedNode"]] = attrs.field(factory=dict)
+    world: World
+    newest: dict[int, tuple[int, SimulatedNode]] = attrs.field(factory=dict)
     accepted: dict[int, set[int]] = attrs.field(factory=dict)
     lost: dict[int, set[int]] = attrs.field(factory=dict)
     unchecked: set[int] = attrs.field(factory=set)
     moves: int = 0
 
-    def handle_write(self, process: "SimulatedNode", slot: int, write_id: int) -> None:
+    def handle_write(self, process: SimulatedNode, slot: int, write_id: int) -> None:
         """S2: no two incarnations write to a slot at the same time."""
         assert process.shard is not None
         version = process.shard.entry_version
@@ -50,7 +50,7 @@ class SlotWriters:
         self.newest[slot] = (max(version, known_version), process)
         self.accepted.setdefault(slot, set()).add(write_id)
 
-    def new_primary_lacks(self, process: "SimulatedNode", slot: int, write_id: int) -> bool:
+    def new_primary_lacks(self, process: SimulatedNode, slot: int, write_id: int) -> bool:
         """Whether the slot now has another primary that lacks this write of `process`."""
         assert process.shard is not None
         version, writer = self.newest.get(slot, (0, process))
@@ -63,7 +63,7 @@ class SlotWriters:
         )
         return is_owner and write_id not in self._writes_of(writer, slot)
 
-    def _was_demoted(self, process: "SimulatedNode", since: int) -> bool:
+    def _was_demoted(self, process: SimulatedNode, since: int) -> bool:
         """Whether the shard of `process` has had another primary after entry version `since`."""
         assert process.shard is not None
         committed = self.world.invariants.committed
@@ -73,7 +73,7 @@ class SlotWriters:
             for version in range(since + 1, process.shard.entry_version)
         )
 
-    def _check_moved(self, writer: "SimulatedNode", process: "SimulatedNode", slot: int, since: int) -> None:
+    def _check_moved(self, writer: SimulatedNode, process: SimulatedNode, slot: int, since: int) -> None:
         """S4: the target of a migration has every write to the slot."""
         present = self._writes_of(process, slot)
         accepted, lost = self.accepted[slot], self.lost.setdefault(slot, set())
@@ -107,5 +107,5 @@ class SlotWriters:
         self.accepted[slot] = present & (accepted | lost)
         lost |= missing
 
-    def _writes_of(self, process: "SimulatedNode", slot: int) -> set[int]:
+    def _writes_of(self, process: SimulatedNode, slot: int) -> set[int]:
         return writes_by_slot(process.log, self.world.slot_of).get(slot, set())

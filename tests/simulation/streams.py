@@ -19,7 +19,7 @@ SYNC_MS = 50.0
 class ReplicationStreams:
     """All replication links between primaries and replicas."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         world.timeline.after(REPLICATE_MS, self._tick)
 

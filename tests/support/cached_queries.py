@@ -45,7 +45,7 @@ class CachedQuery:
         assert self.read() == self.query()
         return self.loads == loads
 
-    def warm(self) -> "CachedQuery":
+    def warm(self) -> CachedQuery:
         """Load the value, and check that it is then served from the cache."""
         self.is_hit()
         assert self.is_hit()

@@ -10,7 +10,7 @@ def expected_value(comment: str) -> list[Any]:
     for end in [len(comment), *(match.start() for match in reversed(list(re.finditer("[:;,]", comment))))]:
         try:
             return [ast.literal_eval(comment[:end].strip())]
-        except (SyntaxError, ValueError):
+        except SyntaxError, ValueError:
             continue
     return []
 

@@ -48,7 +48,7 @@ def run_shell_lines(lines: list[str], folder: Path, *, timeout_s: float) -> str:
     """
     try:
         subprocess.run(["unshare", "--net", "true"], check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("network namespaces are not available")
     (folder / "scripts").symlink_to(CHECKOUT / "scripts")
     # Always stop the cluster that the commands started, even after a failure or timeout.

@@ -34,7 +34,7 @@ class StallingDisk:
     library: Path
 
     @classmethod
-    def build(cls, folder: Path) -> "StallingDisk":
+    def build(cls, folder: Path) -> StallingDisk:
         """Compile the library in `folder`. Skip the test without a C compiler."""
         library = folder / "stall.so"
         options = ["-shared", "-fPIC", f'-DFOLDER="{folder}"', "-o", str(library), "-xc", "-", "-ldl"]

@@ -1,7 +1,5 @@
 """Runs type checkers on the examples in the documentation."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -33,7 +33,7 @@ class MigrationCounters:
             received=info.get("cmdstat_restore-asking", "").partition(",")[0],
         )
 
-    def sent_no_keys_since(self, before: "MigrationCounters") -> bool:
+    def sent_no_keys_since(self, before: MigrationCounters) -> bool:
         """Return whether the node has neither restarted nor migrated a key away since `before`."""
         return (self.run_id, self.sent) == (before.run_id, before.sent)
 
@@ -76,7 +76,7 @@ class Snapshot:
     migrations: Sequence[MigratingSlots] = ()
     open_slot_keys: KeysBySlot = attrs.field(factory=dict)
 
-    def without_keys_of(self, owners: Sequence["Snapshot"]) -> Self:
+    def without_keys_of(self, owners: Sequence[Snapshot]) -> Self:
         """Stop counting the keys of an importing node that their owners' snapshots also contain."""
         counts = dict(self.slot_key_counts)
         for slot, keys in self.open_slot_keys.items():

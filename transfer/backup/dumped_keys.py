@@ -4,8 +4,6 @@ Invalidating a tag or releasing a lock deletes its key and leaves no tombstone, 
 undo that. A key is recognized by its content, because applications may use similar names.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

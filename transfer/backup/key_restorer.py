@@ -98,7 +98,7 @@ class RestoreCounts:
     large_sizes: list[int] = attrs.field(factory=list)
     ambiguous_keys: list[str] = attrs.field(factory=list)
 
-    def __add__(self, other: "RestoreCounts") -> "RestoreCounts":
+    def __add__(self, other: RestoreCounts) -> RestoreCounts:
         return RestoreCounts(*(a + b for a, b in zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
 
     @property
@@ -193,9 +193,7 @@ class KeyRestorer:
         counter.restore(data, endpoint, slots=slots, has_data=has_data)
         return counter.counts
 
-    def _run(
-        self, workers: Sequence["_PartWorker"], new_databases: range, cancelled: threading.Event
-    ) -> None:
+    def _run(self, workers: Sequence[_PartWorker], new_databases: range, cancelled: threading.Event) -> None:
         with ThreadPoolExecutor(CONCURRENCY_MAX) as pool:
             futures = [pool.submit(worker.run, new_databases) for worker in workers]
             try:

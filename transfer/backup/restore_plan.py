@@ -93,5 +93,5 @@ def cluster_has_data(plan: RestorePlan, targets: Sequence[RestoreTarget]) -> boo
     endpoints = [] if plan.path is None else endpoints_by_port(plan.path).values()
     try:
         return any(query_state(each, TIMEOUT_S).keys for each in endpoints)
-    except (TransferError, ClusterError):
+    except TransferError, ClusterError:
         return True

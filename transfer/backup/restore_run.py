@@ -199,7 +199,7 @@ class RestoreRun:
                 state = query_state(target.endpoint, PROBE_TIMEOUT_S)
                 if state.lost_slots(target.state) or state.evicted_since(target.state):
                     return False
-        except (TransferError, ClusterError):
+        except TransferError, ClusterError:
             return False
         return True
 

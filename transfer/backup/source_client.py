@@ -54,7 +54,7 @@ class SourceClient:
         primaries = self.client.primaries
         try:
             return function(self.client)
-        except (ClusterError, SourceError):
+        except ClusterError, SourceError:
             if not self.reconnect() or self.client.primaries == primaries:
                 raise
         return function(self.client)

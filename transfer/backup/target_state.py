@@ -68,7 +68,7 @@ class TargetState:
     policies: frozenset[str] = frozenset()
     compresses: bool = False
 
-    def lost_slots(self, before: "TargetState") -> int:
+    def lost_slots(self, before: TargetState) -> int:
         """Return a bitmap of the slots whose primary restarted or changed since `before`, and so may have
         lost keys.
         """
@@ -77,7 +77,7 @@ class TargetState:
             slots |= (before.datasets.get(name) or self.datasets[name]).slots
         return slots
 
-    def evicted_since(self, before: "TargetState") -> int:
+    def evicted_since(self, before: TargetState) -> int:
         """Return the number of keys that the current primaries have evicted since `before`."""
         return sum(
             dataset.evicted - (before.datasets[name].evicted if name in before.datasets else 0)

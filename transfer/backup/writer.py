@@ -39,7 +39,7 @@ class HashedFile:
 
     _output: Output
     bytes_count: int = 0
-    _digest: "hashlib._Hash" = attrs.field(factory=hashlib.sha256)
+    _digest: hashlib._Hash = attrs.field(factory=hashlib.sha256)
 
     def write(self, data: memoryview | bytes) -> None:
         """Write all of `data`. Raises OSError."""
@@ -126,7 +126,7 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
                 leftover.remove()
             self._partial.mkdir(mode=0o700)
             self._folder = LockedDirectory(self._partial)
-        except (BlockingIOError, FileExistsError):
+        except BlockingIOError, FileExistsError:
             raise BackupError(f"another backup is being written to {path}") from None
         except ForeignDirectoryError as exc:
             raise BackupError(f"{exc}: remove it, or choose another name for the backup") from exc

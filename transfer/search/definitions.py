@@ -64,7 +64,7 @@ def read_definitions() -> CommandSteps[Definitions]:
     try:
         # Only pycluster has this command. Unlike FT.INFO, it reports all options and the aliases.
         return Definitions.from_catalogs([(yield ("FT._CATALOG",))])
-    except (ResponseError, ValueError):
+    except ResponseError, ValueError:
         return (yield from _read_each(sorted(names)))
 
 

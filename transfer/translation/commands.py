@@ -42,7 +42,7 @@ class CommandInfo:
         if self.specs:
             try:
                 return list(dict.fromkeys(key for spec in self.specs for key in spec.keys(args)))
-            except (ValueError, IndexError):
+            except ValueError, IndexError:
                 return None
         if not self.first or self.first >= len(args):
             return []

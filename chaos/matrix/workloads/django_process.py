@@ -15,7 +15,7 @@ def serve(cache: ClusterCache) -> None:
         method, *args = json.loads(line)
         try:
             outcome = {"result": getattr(cache, method)(*args), "copies": len(near)}
-        except (UsageError, ProtocolError, UnexpectedReplyError):
+        except UsageError, ProtocolError, UnexpectedReplyError:
             raise
         except ClusterError as exc:
             outcome = {"error": repr(exc)}

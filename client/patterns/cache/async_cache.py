@@ -1,7 +1,5 @@
 """The async cache, for trio and asyncio."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload

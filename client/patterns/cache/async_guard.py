@@ -1,7 +1,5 @@
 """The penetration guard of the async cache, for trio and asyncio."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterable, Callable
 from typing import Final

@@ -4,8 +4,6 @@ As with single values, only one caller loads each value while the rest wait. To 
 loads the values that no other caller is loading, and waits only once it holds no locks.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from contextvars import ContextVar

@@ -1,8 +1,6 @@
 # Generated from async_cache.py by scripts/generate blocking. Do not edit.
 """The blocking cache."""
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The parts of a cached function that are common to both clients: keys, tags and introspection support."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

@@ -1,7 +1,5 @@
 """Builds the cache key and tags of a call from its arguments."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import inspect

@@ -1,7 +1,5 @@
 """Cache hit and miss counters."""
 
-from __future__ import annotations
-
 import attrs
 
 

@@ -1,7 +1,5 @@
 """Serializes a loader's exceptions, for waiters in other processes and for negative caching."""
 
-from __future__ import annotations
-
 import functools
 import json
 import logging

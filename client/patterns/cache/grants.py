@@ -10,8 +10,6 @@ Within a process, a granted lock does not belong to the reader. The lock goes to
 that the leader never waits for a lock whose holder is waiting for the leader.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from typing import Final

@@ -1,8 +1,6 @@
 # Generated from async_guard.py by scripts/generate blocking. Do not edit.
 """The penetration guard of the blocking cache."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable
 from typing import Final

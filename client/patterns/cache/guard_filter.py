@@ -4,8 +4,6 @@ A rebuild fills a staging filter, which receives concurrent additions too, and t
 :mod:`~pycluster.client.patterns.cache.guard_scripts` for the seal.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import uuid

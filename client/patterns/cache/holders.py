@@ -3,8 +3,6 @@
 If an imported driver does not expose its connections, every caller is assumed to hold one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """The cache's write path: calls the loader, and replaces the load lock with the loaded value."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable, Sequence

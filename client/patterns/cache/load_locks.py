@@ -10,8 +10,6 @@ If the server supports it, a read also stores the lock on a miss
 (:mod:`~pycluster.client.patterns.cache.grants`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The cache's read path: decides whether a stored value is usable, and handles cluster outages."""
 
-from __future__ import annotations
-
 import functools
 import logging
 import shlex

@@ -1,7 +1,5 @@
 """Stable string representations for cache keys: equal values give the same string in every process."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import datetime

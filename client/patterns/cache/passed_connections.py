@@ -1,7 +1,5 @@
 """Detects a cached call whose arguments connect to another database, as those of a test do."""
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections.abc import Collection, Iterable, Iterator

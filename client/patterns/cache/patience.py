@@ -5,8 +5,6 @@ Such a deadlock looks like a slow load. The number of loaders may therefore doub
 all load within log2(N) intervals, and a load that is merely slow runs only a few times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

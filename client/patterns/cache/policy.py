@@ -1,7 +1,5 @@
 """The cache policy: how long a value is kept and when it is refreshed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from typing import Any, Final, TypedDict

@@ -7,8 +7,6 @@ value may predate the deletion. Before refreshing a usable value, a caller marks
 callers do not refresh it too.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Any, Final, TypedDict

@@ -1,7 +1,5 @@
 """The settings that the read-through caches and the Django backend have in common."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

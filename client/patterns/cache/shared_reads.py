@@ -1,7 +1,5 @@
 """Request coalescing: concurrent readers of the same key in one process share a few reads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from typing import Any, Final, TypeVar
 

@@ -5,8 +5,6 @@ call. Calls, reads and loads are therefore ordered by the *ticks* of a logical c
 tick at which its outcome was current, and a caller that started later reads the key again.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from typing import Any, Final, Protocol

@@ -1,7 +1,5 @@
 """Direct get, set and delete operations that do not use a loader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

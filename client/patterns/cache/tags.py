@@ -6,8 +6,6 @@ number of values with one write and leaves no index to clean up. If the key is l
 the tag's values are reloaded. An invalidated value never becomes valid again.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

@@ -10,8 +10,6 @@ the change's ID and the name of the journal, where readers verify a value that i
 its TTL. That key remains until the change has left the journal, because until then it may be written again.
 """
 
-from __future__ import annotations
-
 import logging
 import struct
 from collections.abc import Mapping, Sequence

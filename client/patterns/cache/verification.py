@@ -4,8 +4,6 @@ A hit counts as stale only under two conditions. The loader must return the same
 value must also remain valid after the follower has applied every commit that the loader may have read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The application's handle for a PostgreSQL database that ``pycluster follow`` follows."""
 
-from __future__ import annotations
-
 import inspect
 from typing import Any, Final, Generic, Protocol, TypeVar, cast, overload
 

@@ -1,7 +1,5 @@
 """Watches the connections of drivers other than psycopg 3, as far as an ORM passes statements to them."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import weakref

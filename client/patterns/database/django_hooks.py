@@ -4,8 +4,6 @@
 module wraps methods of the base class of all connections.
 """
 
-from __future__ import annotations
-
 import functools
 import sys
 import weakref

@@ -1,7 +1,5 @@
 """Translates a Django model and its field lookups to tables and columns. Needs no loaded app registry."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Finds the equalities that restrict the rows of a compiled Django query."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any
@@ -62,7 +60,7 @@ def _is_plain(value: object) -> bool:
 def _sql(compiler: Any, node: Any) -> str:
     try:
         return str(compiler.compile(node)[0])
-    except (EmptyResultSet, FullResultSet):
+    except EmptyResultSet, FullResultSet:
         return ""
 
 
@@ -80,7 +78,7 @@ def _values(compiler: Any, lookup: Any) -> list[Any]:
         return []
     try:
         (sql, values), (column, _) = compiler.compile(lookup), compiler.compile(lookup.lhs)
-    except (EmptyResultSet, FullResultSet):
+    except EmptyResultSet, FullResultSet:
         return []
     is_plain = sql in (f"{column} = %s", f"{column} IN ({', '.join(['%s'] * len(values))})")
     return list(values) if is_plain else []

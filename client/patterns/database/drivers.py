@@ -1,7 +1,5 @@
 """Selects the hooks for a connection that an ORM has opened, and installs only those of its driver."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.patterns.database.dbapi_hooks import DbapiConnection, is_psycopg, unwrap

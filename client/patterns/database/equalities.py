@@ -1,7 +1,5 @@
 """Passes the equalities of an ORM's query to the hook that sees its statement."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar

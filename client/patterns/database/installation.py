@@ -1,7 +1,5 @@
 """Installs each hook once the application has imported its library and uses a feature that needs it."""
 
-from __future__ import annotations
-
 import importlib
 import logging
 import re

@@ -1,7 +1,5 @@
 """Selects the module for a model or a connection. It imports no library that the application has not."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import logging

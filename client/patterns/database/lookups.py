@@ -1,7 +1,5 @@
 """The parts of translating an ORM's model to tables and columns that are common to all ORMs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 

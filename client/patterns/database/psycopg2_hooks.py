@@ -4,8 +4,6 @@ Its factories miss every cursor and connection that is constructed from its clas
 ``RealDictCursor(connection)``. Only the base classes cover those, so the hooks replace their methods.
 """
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import gc

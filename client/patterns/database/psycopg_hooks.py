@@ -3,8 +3,6 @@
 psycopg has no hooks, so this module wraps methods of its classes. They affect only watched connections.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect

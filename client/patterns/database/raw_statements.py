@@ -1,7 +1,5 @@
 """Detects the statements that asyncpg and pg8000 send without an ORM. Their reads cannot be tracked."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect

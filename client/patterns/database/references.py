@@ -4,8 +4,6 @@ There is no grammar here. Every name that could refer to a relation, a function 
 column or an alias can add a dependency, but no syntax can hide one.
 """
 
-from __future__ import annotations
-
 import collections
 import functools
 import re

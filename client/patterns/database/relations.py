@@ -4,8 +4,6 @@
 and it does not show which functions are called. The catalog queries lock no table.
 """
 
-from __future__ import annotations
-
 import collections
 import json
 import re

@@ -1,7 +1,5 @@
 """Watches SQLAlchemy's PostgreSQL connections and all sessions."""
 
-from __future__ import annotations
-
 import functools
 import weakref
 from typing import Any, Final

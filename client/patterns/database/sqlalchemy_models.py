@@ -1,7 +1,5 @@
 """Translates a SQLAlchemy table or mapped class to tables and columns, without configuring the mappers."""
 
-from __future__ import annotations
-
 import functools
 import operator
 import weakref

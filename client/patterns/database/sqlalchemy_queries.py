@@ -1,7 +1,5 @@
 """Finds the equalities that restrict the rows of a SQLAlchemy statement that is about to run."""
 
-from __future__ import annotations
-
 import collections
 import re
 from collections.abc import Iterator

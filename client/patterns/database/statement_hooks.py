@@ -1,7 +1,5 @@
 """The steps that every driver's hooks run around a statement."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator

@@ -1,7 +1,5 @@
 """Names the tags that cover what a query reads. Does no I/O."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import uuid

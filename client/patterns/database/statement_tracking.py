@@ -4,8 +4,6 @@ A query's tables are looked up once per shape. The result is reused while the ta
 deletes have the versions that they had before the lookup. Those tags are read together with the query's own.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import datetime

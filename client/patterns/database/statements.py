@@ -1,7 +1,5 @@
 """Classifies SQL statements by their text. A statement counts as a write unless it is certainly a read."""
 
-from __future__ import annotations
-
 import functools
 import itertools
 import re

@@ -1,7 +1,5 @@
 """The rules for backslashes in PostgreSQL's string literals, which decide where a string ends."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -2,8 +2,6 @@
 missed.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import threading

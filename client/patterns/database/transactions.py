@@ -4,8 +4,6 @@ The state is shared by all :class:`Database` instances, because a connection doe
 follows its database. A commit in another database only causes an unnecessary wait or load.
 """
 
-from __future__ import annotations
-
 import functools
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Tracks the transaction state of one database connection, from the statements that the hooks report."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import functools

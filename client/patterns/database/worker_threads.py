@@ -4,8 +4,6 @@ FastAPI runs each ``def`` dependency and endpoint in a separate copy of the requ
 hook, an endpoint would not know the session that a dependency has created.
 """
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Finds the tables that a write to one table can change, so that calls wait only for relevant commits."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts the argument types that django-redis and Django's Redis backend accept."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The base of the Django cache backend: cluster access and outage handling."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager

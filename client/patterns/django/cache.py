@@ -1,8 +1,6 @@
 """The Django cache backend, including the commonly used django-redis methods."""
 # ruff: noqa: ASYNC109  Django calls the time to live "timeout"
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, Unpack

@@ -1,7 +1,5 @@
 """The Django backend's ``cached`` decorator. It imports the ORM, so the backend loads it on first use."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable, Mapping, Sequence

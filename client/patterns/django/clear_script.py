@@ -3,8 +3,6 @@
 The script's cursors are those of CLUSTERSCAN, which any node can continue after a failover or a migration.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from typing import Any, Final

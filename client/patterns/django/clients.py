@@ -5,8 +5,6 @@ Every ``manage.py`` command loads this module, so the clients and the read-throu
 first use.
 """
 
-from __future__ import annotations
-
 import _thread
 import asyncio
 import json

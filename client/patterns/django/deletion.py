@@ -1,7 +1,5 @@
 """Selects the keys that ``clear`` and ``delete_pattern`` delete."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final

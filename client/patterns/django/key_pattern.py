@@ -1,7 +1,5 @@
 """Infers the format of a Django cache's keys from its key function."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable, Sequence

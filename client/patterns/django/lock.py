@@ -1,7 +1,5 @@
 """Locks for the Django cache, compatible with the django-redis lock API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import warnings

@@ -4,8 +4,6 @@ Callers only read local copies and nominate hot keys. The tracking threads make 
 waits for a tracking connection. A copy holds bytes, which each caller deserializes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The near caches of all Django backends in this process, from which every write evicts its keys."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Parses a cache's settings once per process, because under ASGI Django creates a backend per request."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Lets code that uses ``cache.cached`` run with another Django backend, as test settings often select."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Storage for a framework's own cache API: full keys, no loaders, and integers that can be incremented."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -346,7 +344,7 @@ class PlainValues:
             raw, ttl_ms = raise_first_error(replies)
             if (value := self.decode_plain(raw)) is MISSING and raw is not None:
                 value = yield from self._decode_value(key, raw, MISSING)
-        except (UnreadableValueError, WrongTypeError):
+        except UnreadableValueError, WrongTypeError:
             return False
         if value is MISSING:
             return False

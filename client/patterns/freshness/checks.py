@@ -4,8 +4,6 @@ One MGET reads a partition's lease and tags, so the lease describes exactly the 
 That holds on a replica that was promoted too early, on a deposed primary, and after a restore.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import shlex

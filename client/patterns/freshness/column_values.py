@@ -4,8 +4,6 @@ Values that PostgreSQL considers equal must have the same form. Unequal values m
 invalidates more than necessary.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import enum
@@ -47,7 +45,7 @@ def from_python(kind: Kind, value: Any) -> bytes | None:
         return (b"t" if value else b"f") if kind is Kind.BOOLEAN else None
     try:
         text = _to_postgres_text(kind, value)
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return None
     if text is None:
         return None

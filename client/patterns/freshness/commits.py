@@ -1,7 +1,5 @@
 """The times of this process's commits to single tables, and the lock that orders all records of commits."""
 
-from __future__ import annotations
-
 import _thread
 import time
 from collections.abc import Iterable

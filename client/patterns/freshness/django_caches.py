@@ -3,8 +3,6 @@
 The tables behind such a value are unknown. Django has no signal for a cache read, so the methods are wrapped.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import sys

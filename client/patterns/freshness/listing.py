@@ -4,8 +4,6 @@ Each tag follows a NUL byte and the number of its partition. A reader needs noth
 because a subscription that no longer has one of the tags also has new generations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

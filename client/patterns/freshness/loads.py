@@ -1,7 +1,5 @@
 """The running loads of values with dependencies, whose results the database hooks can reject."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

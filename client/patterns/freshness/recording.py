@@ -4,8 +4,6 @@ The version of each tag is read before the first statement that depends on it. A
 misses therefore deletes the tag afterwards, which invalidates the value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 

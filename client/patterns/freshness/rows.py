@@ -1,7 +1,5 @@
 """Dependencies of a cached value on rows of a database, and their translation to tags."""
 
-from __future__ import annotations
-
 import datetime
 import enum
 from collections.abc import Callable, Iterable, Iterator
@@ -118,7 +116,7 @@ def _spellings(condition: Condition, value: Any) -> tuple[Any, ...]:
     if condition.convert is not None and value is not None:
         try:
             value = condition.convert(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return ()
     # Some drivers send an enum's name, and others its value.
     return (value.name, value.value) if isinstance(value, enum.Enum) else (value,)

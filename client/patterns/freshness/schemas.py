@@ -5,8 +5,6 @@ resolved table under a second key, which later calls read first. That key is onl
 only for the tags that it was stored with, and each load verifies those tags.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
@@ -42,7 +40,7 @@ def read_resolution(key: str) -> Steps[Resolution]:
     raw = yield Send(read_request("GET", _hint_key(key)))
     try:
         return {name: [str(one) for one in tables] for name, tables in json.loads(raw).items() if tables}
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return {}
 
 

@@ -4,8 +4,6 @@ Tags are divided into *partitions*. All keys of a partition are in one hash slot
 and slot migration keep a partition's tags consistent with its lease.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import json

@@ -2,8 +2,6 @@
 commits that the process must see.
 """
 
-from __future__ import annotations
-
 import enum
 import logging
 import time

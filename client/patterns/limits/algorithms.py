@@ -4,8 +4,6 @@ A pycluster node recognises the limiters' keys, and does not evict them
 (``crates/store/src/evict/coordination.rs``).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import attrs

@@ -1,7 +1,5 @@
 """Rate limiters shared by all processes. Each check is one round trip."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.async_cluster import AsyncCluster

@@ -1,8 +1,6 @@
 # Generated from async_limits.py by scripts/generate blocking. Do not edit.
 """Rate limiters shared by all processes. Each check is one round trip."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pycluster.client.cluster import Cluster

@@ -1,7 +1,5 @@
 """Distributed locks for threads, tasks and processes across machines."""
 
-from __future__ import annotations
-
 import logging
 import types
 import weakref

@@ -8,8 +8,6 @@ A pycluster node recognises the owner and fencing tokens, and does not evict the
 (``crates/store/src/evict/coordination.rs``).
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ that replaces a token therefore makes the lock's holder key authoritative (see
 :mod:`~pycluster.client.patterns.locks.locking`).
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any, Final
 

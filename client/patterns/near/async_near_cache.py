@@ -1,7 +1,5 @@
 """The near cache for async code, on trio and asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 

@@ -1,7 +1,5 @@
 """Hot key detection: finds keys that are read too often for a single server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

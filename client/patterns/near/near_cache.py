@@ -1,7 +1,5 @@
 """The blocking near cache: in-process copies of frequently read values, invalidated by the servers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Self, Unpack
 

@@ -4,8 +4,6 @@ Invalidation messages normally drop a copy at once. A server cannot send them fo
 while it is partitioned, so each copy also expires at the staleness bound.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The near cache's table of local copies, with invalidation and eviction."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable, Iterable, Sequence

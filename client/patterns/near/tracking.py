@@ -1,7 +1,5 @@
 """Client tracking connections, on which servers send invalidations for the keys read through them."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import socket

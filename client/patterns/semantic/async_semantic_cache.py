@@ -1,7 +1,5 @@
 """The async semantic cache, for trio and asyncio."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar

@@ -10,8 +10,6 @@ While a value is being computed, its key holds a *claim*: a hash with only ``lab
 Lookups do not match a claim, but deletions do, and the value is stored only if its claim still exists.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import math

@@ -1,8 +1,6 @@
 # Generated from async_semantic_cache.py by scripts/generate blocking. Do not edit.
 """The blocking semantic cache."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 

@@ -1,7 +1,5 @@
 """Hot key statistics of `SpreadKeys`."""
 
-from __future__ import annotations
-
 import attrs
 
 

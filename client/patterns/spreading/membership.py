@@ -8,8 +8,6 @@ Each server also holds its own run ID. After a restart or a failover, a differen
 from an earlier process, whose last writes may be missing.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Any, Final

@@ -18,8 +18,6 @@ the marker to the server. If the writer later finds the sets empty and no marker
 keys itself.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Consistent hashing, which assigns keys to independent servers."""
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Client-side sharding: uses independent, non-clustered servers as one cache."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final, Self, Unpack

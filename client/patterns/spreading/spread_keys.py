@@ -9,8 +9,6 @@ always covers ``COPIES_DEFAULT`` copies. A writer with more copies stores an *ov
 source for each doubling of that number, which makes other writers cover its copies too.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Reports the states in which a ring can return old values."""
 
-from __future__ import annotations
-
 import logging
 import warnings
 from typing import Final

@@ -1,7 +1,5 @@
 """The async driver, which executes the steps of patterns on trio and asyncio."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar

@@ -1,7 +1,5 @@
 """The blocking driver, which executes the steps of patterns in the calling thread."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Counts and logs the deletions and invalidations that failed without an error for their caller."""
 
-from __future__ import annotations
-
 import _thread
 import logging
 from typing import Any, Final

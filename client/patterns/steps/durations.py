@@ -1,7 +1,5 @@
 """Duration arguments: seconds, as in Redis TTLs, or a timedelta."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Final, TypeAlias
 

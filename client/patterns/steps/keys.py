@@ -1,7 +1,5 @@
 """Helpers for the names and contents of auxiliary keys."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Graceful degradation during cluster outages. See :mod:`~pycluster.client.routing.circuit_breaker`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar, get_args

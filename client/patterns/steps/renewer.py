@@ -5,8 +5,6 @@ delays no other lock. The threads are started with ``_thread``, because ``Thread
 thread, which takes many GIL switches in a busy process.
 """
 
-from __future__ import annotations
-
 import _thread
 import logging
 import threading

@@ -1,7 +1,5 @@
 """Runs steps on behalf of a running loader, from whichever thread or task executes its statements."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextvars

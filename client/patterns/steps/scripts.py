@@ -1,7 +1,5 @@
 """Lua scripts, called with EVALSHA and falling back to EVAL if the server has not cached them."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@
 never does I/O or waits, so a test can simulate the cluster and control every reply and the clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from typing import Any, TypeAlias, TypeVar
 

@@ -1,7 +1,5 @@
 """Creates tag versions: small keys with random values, whose deletion invalidates cached values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ client wait in blocking commands, which return as soon as the key changes. The r
 pipelined poll.
 """
 
-from __future__ import annotations
-
 import copy
 import weakref
 from collections.abc import Callable, Hashable, Iterator

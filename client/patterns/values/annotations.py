@@ -1,7 +1,5 @@
 """Evaluates the annotations of cached functions and their result classes, including forward references."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import operator

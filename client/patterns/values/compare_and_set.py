@@ -4,8 +4,6 @@ Valkey and pycluster support this natively (SET with IFEQ, and DELIFEQ). Older s
 So do large values, because the script needs neither the old value nor an unchanged body to be uploaded.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Any, Final

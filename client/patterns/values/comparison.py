@@ -1,7 +1,5 @@
 """Compares two decoded values by their content."""
 
-from __future__ import annotations
-
 import sys
 import types
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """zstd compression, using the standard library on Python 3.14+ or else ``zstandard`` if it is installed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from importlib import import_module

@@ -17,8 +17,6 @@ The server removes a value when its key expires. Clock skew can therefore length
 freshness, but the value never outlives its TTL.
 """
 
-from __future__ import annotations
-
 import functools
 import struct
 from typing import Final

@@ -4,8 +4,6 @@
 never execute code, so classes are looked up among the loaded modules and never imported.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 import sys
@@ -38,7 +36,7 @@ def serialize_exception(error: Exception, known: Iterable[type[Exception]] = ())
     try:
         text = json.dumps(_to_record(error))
         return text if type(deserialize_exception(text, known)) is type(error) else None
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None
 
 
@@ -46,7 +44,7 @@ def deserialize_exception(text: str | bytes, known: Iterable[type[Exception]] = 
     """Deserialize an exception. Return None if it cannot be rebuilt exactly."""
     try:
         return _from_record(json.loads(text), {(one.__module__, one.__qualname__): one for one in known})
-    except (TypeError, ValueError, LookupError, AttributeError, RecursionError):
+    except TypeError, ValueError, LookupError, AttributeError, RecursionError:
         return None
 
 

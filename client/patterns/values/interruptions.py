@@ -1,7 +1,5 @@
 """Distinguishes a failed conversion from an exception that a signal handler raised during the conversion."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

@@ -4,8 +4,6 @@ The value's own key holds an envelope that ends with a reference to the parts. V
 because a server deletes, expires and evicts each key separately.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import struct

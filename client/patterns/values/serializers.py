@@ -5,8 +5,6 @@ types. Pickle supports nearly all types, but lets anyone who can write to the ca
 readers. A cache therefore reads pickles only if it was created with :data:`PICKLE`.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import json

@@ -4,8 +4,6 @@ Results of ``-> User`` or ``-> dict[str, list[User]]`` are stored as plain value
 on a cache hit. Types that cannot be rebuilt are rejected when the function is decorated.
 """
 
-from __future__ import annotations
-
 import base64
 import collections
 import collections.abc
@@ -149,7 +147,7 @@ def shape_at_call_time(
             args = typing.get_args(hint)
             hint = args[1] if len(args) == 2 else Any
         return _shape_of(hint, native)
-    except (_UnsupportedTypeError, UnresolvedAnnotationError):
+    except _UnsupportedTypeError, UnresolvedAnnotationError:
         return None  # the serializer rejects the value unless it is plain
 
 

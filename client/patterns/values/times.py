@@ -3,8 +3,6 @@
 For example: ``2026-05-04T03:02:01+02:00[Europe/Berlin]`` (RFC 9557).
 """
 
-from __future__ import annotations
-
 from datetime import datetime, time, timezone
 from zoneinfo import ZoneInfo
 

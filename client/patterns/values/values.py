@@ -1,7 +1,5 @@
 """Value encoding: values are serialized, and compressed if large."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import attrs

@@ -1,7 +1,5 @@
 """Write-through caching: writes to a database and to the cache so that both end up with the same value."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, Generic, TypedDict, TypeVar

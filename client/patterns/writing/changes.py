@@ -6,8 +6,6 @@ if an in-progress load has read the old row, its result is not stored (see
 :mod:`~pycluster.client.patterns.cache.read_through`).
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Self
 
 from pycluster.client.errors import ClusterError

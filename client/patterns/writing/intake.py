@@ -6,8 +6,6 @@ with a higher ID. That value may be gone by the time a stalled caller continues,
 until the caller has found its change still in the journal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -2,8 +2,6 @@
 writes them.
 """
 
-from __future__ import annotations
-
 import enum
 import logging
 from collections.abc import Sequence

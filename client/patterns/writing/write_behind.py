@@ -1,7 +1,5 @@
 """Write-behind caching: writes values to a database asynchronously, in batches."""
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -1,8 +1,6 @@
 # Generated from async_write_through.py by scripts/generate blocking. Do not edit.
 """Write-through caching: writes to a database and to the cache so that both end up with the same value."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypedDict, TypeVar

@@ -1,7 +1,5 @@
 """The steps of write-through. The writer holds a load lock, which stops readers from caching older values."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from typing import Any, Final

@@ -160,7 +160,7 @@ def has_left() -> bool:
     return state.host_id not in state.committed_map.hosts_by_id
 
 
-def load_state() -> "PersistentState":
+def load_state() -> PersistentState:
     """Read the state of this pod's bus. Only a scale-down depends on the modules in the image."""
     from pycluster.supervisor.directory.bus_state import load_persistent_state
     from pycluster.supervisor.directory.layout import ClusterDirectory

@@ -60,7 +60,7 @@ def fetch_mermaid() -> None:
         )
 
 
-def _restage_until_exit(server: "subprocess.Popen[bytes]") -> None:
+def _restage_until_exit(server: subprocess.Popen[bytes]) -> None:
     reported = ""
     while True:
         try:

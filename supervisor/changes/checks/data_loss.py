@@ -43,7 +43,7 @@ class _MemoryUsage:
     evicts: bool = False
     limit_bytes: float = math.inf
 
-    def without_allowance(self) -> "_MemoryUsage":
+    def without_allowance(self) -> _MemoryUsage:
         """Return the usage under a lower limit, which revokes the allowance of value compression."""
         return attrs.evolve(self, used_bytes=self.used_bytes + self.allowance_bytes, allowance_bytes=0)
 

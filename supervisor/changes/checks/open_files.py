@@ -44,7 +44,7 @@ def max_clients_for_fd_limit(pid: int, wanted: int) -> int:
         # Raising the hard limit needs privileges and has a system maximum, so the only reliable test is to
         # try.
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, node_file_limit(wanted)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return node_clients_max(hard)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
     return wanted

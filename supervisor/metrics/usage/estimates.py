@@ -112,7 +112,7 @@ class _KeyCount:
     without_ttl: float = 0.0
     size_bytes_min: float = math.inf
 
-    def is_finer_than(self, other: "_KeyCount") -> bool:
+    def is_finer_than(self, other: _KeyCount) -> bool:
         """Whether each row represents fewer keys than in `other`, and the rows cover equally small keys."""
         return not other.rows or (
             self.keys * other.rows < other.keys * self.rows
@@ -136,7 +136,7 @@ class _Sums:
     hits_per_s: float = 0.0
     evictions_per_s: float = 0.0
 
-    def to_usage(self, pattern: str, total: "_Sums") -> PatternUsage:
+    def to_usage(self, pattern: str, total: _Sums) -> PatternUsage:
         is_rare = self.uniform.rows < KEY_ROWS_MIN and self.by_size.is_finer_than(self.uniform)
         counted = self.by_size if is_rare else self.uniform
         return PatternUsage(

@@ -77,7 +77,7 @@ class PortUsage:
 
 async def collect_usage(
     config: ClusterConfig,
-    bus: "BusStatus | None",
+    bus: BusStatus | None,
     credentials: Credentials | None,
     *,
     count: int,

@@ -145,7 +145,7 @@ async def _connect(socket: Path) -> trio.SocketStream:
     while True:
         try:
             return await trio.open_unix_socket(socket)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             if not is_locked(ClusterDirectory(socket.parent).supervisor_lock_path):
                 raise
         await trio.sleep(RECONNECT_DELAY_S)

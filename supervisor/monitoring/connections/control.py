@@ -65,13 +65,13 @@ class ControlServer:
         self._active_requests = 0
         self._request_done = trio.Event()
 
-    def listen(self) -> "trio.SocketListener":
+    def listen(self) -> trio.SocketListener:
         """Create the socket, accessible only to this user. The caller must hold the directory lock. Raises
         `OSError`.
         """
         return trio.SocketListener(trio.socket.from_stdlib_socket(listen_privately(self._path)))
 
-    async def serve(self, listener: "trio.SocketListener") -> None:
+    async def serve(self, listener: trio.SocketListener) -> None:
         """Serve requests until cancelled, recreating the socket if it is deleted."""
         async with trio.open_nursery() as handlers:
             while True:
@@ -102,7 +102,7 @@ class ControlServer:
             while self._active_requests:
                 await self._request_done.wait()
 
-    async def _handle_connection(self, connection: "trio.SocketStream") -> None:
+    async def _handle_connection(self, connection: trio.SocketStream) -> None:
         stream = FrameStream(connection)
         self._active_requests += 1
         try:

@@ -114,7 +114,7 @@ def log_in_blocking(connection: socket.socket, secret: str) -> None:
     run_exchange_blocking(connection, log_in(secret))
 
 
-async def run_exchange(stream: "trio.abc.Stream", exchange: Exchange[T]) -> T:
+async def run_exchange(stream: trio.abc.Stream, exchange: Exchange[T]) -> T:
     """Run an exchange on a trio stream and return its result. Raises `OSError`."""
     import trio
 

@@ -47,7 +47,7 @@ class Target:
     port: int
     is_plain: bool = False
     secret: str = attrs.field(default="", repr=False)
-    tls: "TlsFiles | None" = None
+    tls: TlsFiles | None = None
 
     @classmethod
     def from_bind(cls, bind: str, port: int) -> Self:
@@ -77,7 +77,7 @@ class Target:
             connection.close()
             raise ConnectionError(str(exc)) from exc
 
-    async def open_stream(self) -> "trio.abc.Stream":
+    async def open_stream(self) -> trio.abc.Stream:
         """Async version of `connect`, without a timeout."""
         import trio
 
@@ -90,7 +90,7 @@ class Target:
         return stream if context is None else trio.SSLStream(stream, context, https_compatible=True)
 
 
-def _tls_between_hosts(config: ClusterConfig) -> "TlsFiles | None":
+def _tls_between_hosts(config: ClusterConfig) -> TlsFiles | None:
     if not config.settings.get("tls-cert-file"):
         return None
     # Imported lazily to keep startup fast; most clusters do not need it.

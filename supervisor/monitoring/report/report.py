@@ -179,7 +179,7 @@ class UnavailableShardReport:
         return f"{subject} cannot accept writes: waiting for {self.waits_for}"
 
 
-def unavailable_shards(bus: "BusStatus | None") -> tuple[UnavailableShardReport, ...]:
+def unavailable_shards(bus: BusStatus | None) -> tuple[UnavailableShardReport, ...]:
     """Return the shards that cannot accept writes, according to the bus."""
     return tuple(
         UnavailableShardReport(

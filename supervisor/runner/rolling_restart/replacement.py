@@ -136,5 +136,5 @@ def _incarnation_token(directory: ClusterDirectory) -> str | None:
     """Return the token that identifies the supervisor's incarnation, or None if no supervisor responds."""
     try:
         return str(control.request(directory.control_socket, {"t": "Ping"})["token"])
-    except (NotRunningError, NoAnswerError):
+    except NotRunningError, NoAnswerError:
         return None

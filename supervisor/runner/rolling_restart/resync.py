@@ -71,7 +71,7 @@ def resync_before_stop(
             report(f"warning: {exc}")
 
 
-def _resync_old_node(directory: ClusterDirectory, node: "_Node", report: Callable[[str], None]) -> None:
+def _resync_old_node(directory: ClusterDirectory, node: _Node, report: Callable[[str], None]) -> None:
     """Rewrite the AOF, and give each remote replica a full sync. A local one requests it at its start."""
     if node.info("aof_enabled") == "1" and node.info("loading") == "0":
         report(f"rewriting the AOF of {node.name}")
@@ -83,7 +83,7 @@ def _resync_old_node(directory: ClusterDirectory, node: "_Node", report: Callabl
         node.wait_until(node.are_replicas_online, f"the full sync of {host}", SYNC_TIMEOUT_S)
 
 
-def _rewrite_aof(node: "_Node", report: Callable[[str], None]) -> None:
+def _rewrite_aof(node: _Node, report: Callable[[str], None]) -> None:
     def is_idle() -> bool:
         is_scheduled = node.info("aof_rewrite_scheduled") == "1" and not has_failed()
         return not is_scheduled and node.info("aof_rewrite_in_progress") == "0"
@@ -98,7 +98,7 @@ def _rewrite_aof(node: "_Node", report: Callable[[str], None]) -> None:
         report(f"warning: {node.name} cannot rewrite its AOF, which may lack expiries; see its log")
 
 
-def _force_full_sync(primary: "_Node", client_id: str) -> None:
+def _force_full_sync(primary: _Node, client_id: str) -> None:
     """Disconnect a replica and overflow the backlog, because release 0.7.0 has no command for a full sync."""
     others = primary.remote_replicas().keys() - {client_id}
     backlog_size = reply_to_dict(primary.send(("CONFIG", "GET", _BACKLOG)))[_BACKLOG]

@@ -1,7 +1,5 @@
 """One async client serves many event loops, and its connections end with their owner."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import ssl

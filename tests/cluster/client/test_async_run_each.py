@@ -1,7 +1,5 @@
 """`run_each` of the async client, with which a cache reads a value and its tags."""
 
-from __future__ import annotations
-
 import threading
 import time
 from functools import partial

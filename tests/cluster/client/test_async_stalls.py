@@ -1,7 +1,5 @@
 """The async client does not mistake its own delays for a silent node, and still detects one."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Awaitable, Callable

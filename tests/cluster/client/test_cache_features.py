@@ -1,7 +1,5 @@
 """Cache features: typed results, batch loads, the `keep` callback, hit counters and a disabled cache."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Sequence

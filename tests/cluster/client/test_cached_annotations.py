@@ -1,7 +1,5 @@
 """Cached functions whose annotations cannot be evaluated when they are decorated."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from typing import TYPE_CHECKING, Self

@@ -1,7 +1,5 @@
 """Hostnames that resolve to several addresses, some of which do not respond."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

@@ -1,7 +1,5 @@
 """Client commands against Valkey and pycluster clusters, and against a standalone Valkey server."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Dedicated connections, which belong to a single caller."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

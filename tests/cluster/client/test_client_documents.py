@@ -1,7 +1,5 @@
 """The examples in the client guide and reference run, and return the values stated in their comments."""
 
-from __future__ import annotations
-
 import ast
 import re
 

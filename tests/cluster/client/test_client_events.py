@@ -1,7 +1,5 @@
 """Client event callbacks, and OpenTelemetry spans and metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Client behaviour when servers drop connections, send invalid replies or disagree about slots."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """redis-py compatibility: the same calls must return the same results with our clients."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Exceptions from signal handlers, such as Ctrl-C or a job's time limit, can be raised at any instruction."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -1,7 +1,5 @@
 """Connection pools with threads, tasks and forked children, pipeline limits, and closing a client."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """A pre-fork web server whose application creates and uses its client before the workers are forked."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Pub/Sub subscriptions, and how they report missed messages after a disconnect."""
 
-from __future__ import annotations
-
 import queue
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """Client behaviour specific to pycluster, such as the automatic restart of crashed nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

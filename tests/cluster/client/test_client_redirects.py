@@ -1,7 +1,5 @@
 """Slot migrations, failovers and restarts, against real Valkey servers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

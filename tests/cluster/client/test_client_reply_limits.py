@@ -1,7 +1,5 @@
 """Endless or oversized replies raise a client error on every kind of connection."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from itertools import chain, repeat

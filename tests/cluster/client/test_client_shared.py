@@ -1,7 +1,5 @@
 """Multiplexed connections shared by tasks, and async clients shared by event loops and processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

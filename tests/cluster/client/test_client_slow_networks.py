@@ -1,7 +1,5 @@
 """Connecting with the default timeouts despite a slow resolver, a distant server or a moved cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

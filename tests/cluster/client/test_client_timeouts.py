@@ -1,7 +1,5 @@
 """Timeouts and retries when servers are unresponsive or unreachable."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

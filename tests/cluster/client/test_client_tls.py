@@ -1,7 +1,5 @@
 """TLS connections (`rediss://`): certificate verification and large transfers."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """MULTI/EXEC transactions and WATCH, which are limited to one slot."""
 
-from __future__ import annotations
-
 import gc
 import threading
 import weakref

@@ -1,7 +1,5 @@
 """Blocking commands, WAIT, and scripts missing from a node's script cache."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 import time

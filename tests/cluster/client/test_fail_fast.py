@@ -1,7 +1,5 @@
 """The circuit breaker reacts only to silence, and only for the shard that has failed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

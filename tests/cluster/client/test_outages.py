@@ -1,7 +1,5 @@
 """During a cache outage, a service can still start and its calls do not block for long."""
 
-from __future__ import annotations
-
 import functools
 import signal
 import threading

@@ -1,7 +1,5 @@
 """`cluster.lock()` has the API of redis-py's lock and interoperates with it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

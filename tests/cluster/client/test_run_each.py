@@ -1,7 +1,5 @@
 """`run_each` of the blocking client, with which a cache reads a value and its tags."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

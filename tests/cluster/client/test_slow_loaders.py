@@ -1,7 +1,5 @@
 """Results of slow loaders are cached, and a loader that dies does not block other callers for long."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

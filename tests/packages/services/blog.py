@@ -1,7 +1,5 @@
 """A Django blog that caches pages and counts readers in the cache."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A FastAPI shop with a cache and a rate limiter."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

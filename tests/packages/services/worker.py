@@ -1,7 +1,5 @@
 """A worker that pops jobs from a list, locks per customer, and saves results by write-behind."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

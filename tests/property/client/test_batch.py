@@ -1,7 +1,5 @@
 """Runs batches against a simulated three-node cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -2,8 +2,6 @@
 dropped.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

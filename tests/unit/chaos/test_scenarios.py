@@ -23,7 +23,7 @@ class FakeClient:
         self._failures = failures
         self.keys: set[str] = set()
 
-    def __enter__(self) -> "FakeClient":
+    def __enter__(self) -> FakeClient:
         return self
 
     def __exit__(self, *_exc_info: object) -> None:

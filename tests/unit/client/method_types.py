@@ -3,8 +3,6 @@
 After changing a command, run this from the checkout: `scripts/generate client-types`.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 import subprocess

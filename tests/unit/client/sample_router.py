@@ -1,7 +1,5 @@
 """A router with a fixed three-node slot map, for routing tests."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

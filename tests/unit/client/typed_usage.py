@@ -1,7 +1,5 @@
 """Static typing tests for the clients. This file is checked by mypy and never run."""
 
-from __future__ import annotations
-
 from typing import Any, assert_type
 
 from pycluster.client import AsyncCluster, Cluster, Transaction

@@ -142,6 +142,6 @@ def test_tampered_frame_is_never_accepted(data: bytes, at: int) -> None:
     server.receive(tampered)
     try:
         frame = server.next_frame()
-    except (PeerError, FrameError):
+    except PeerError, FrameError:
         return
     assert frame is None or tampered.startswith(signed)

@@ -60,7 +60,7 @@ class FakePeerStream:
         self.sent: list[object] = []
         self.is_relaxed = False
 
-    async def __aenter__(self) -> "FakePeerStream":
+    async def __aenter__(self) -> FakePeerStream:
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -25,15 +25,15 @@ class VisibleReply:
     text: str
 
     @classmethod
-    def simple(cls, text: str) -> "VisibleReply":
+    def simple(cls, text: str) -> VisibleReply:
         return cls("simple", text)
 
     @classmethod
-    def error(cls, text: str) -> "VisibleReply":
+    def error(cls, text: str) -> VisibleReply:
         return cls("error", text)
 
     @classmethod
-    def verbatim(cls, text: str) -> "VisibleReply":
+    def verbatim(cls, text: str) -> VisibleReply:
         return cls("verbatim", text)
 
 

@@ -23,7 +23,7 @@ class FakeEngine(EngineStandIn):
     """A fake engine with settings and an optional AOF."""
 
     appendonly: str = "no"
-    stored: "StoredAof | None" = None
+    stored: StoredAof | None = None
     save: str = ""
 
     def config_get(self, pattern: str) -> dict[str, str]:
@@ -34,11 +34,11 @@ class FakeEngine(EngineStandIn):
             "save": self.save,
         }
 
-    def stored_aof(self) -> "StoredAof | None":
+    def stored_aof(self) -> StoredAof | None:
         return self.stored
 
 
-def write_snapshot(path: Path, position: "ReplicationPosition | None") -> None:
+def write_snapshot(path: Path, position: ReplicationPosition | None) -> None:
     """Write an empty RDB file with this replication position."""
     text = b"" if position is None else ":".join(map(str, position)).encode()
     field = b"\xfa\x0fpycluster-place\x40%c%b" % (len(text), text) if text else b""
@@ -68,8 +68,8 @@ def write_snapshot(path: Path, position: "ReplicationPosition | None") -> None:
 )
 def test_the_latest_data_is_loaded(
     tmp_path: Path,
-    dump: "ReplicationPosition | None",
-    aof: "ReplicationPosition | None",
+    dump: ReplicationPosition | None,
+    aof: ReplicationPosition | None,
     expected_with_aof: str,
     expected_without_aof: str,
 ) -> None:

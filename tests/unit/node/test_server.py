@@ -44,7 +44,7 @@ class Client:
         self._reader = hiredis.Reader()
 
     @classmethod
-    async def connect(cls, port: int) -> "Client":
+    async def connect(cls, port: int) -> Client:
         return cls(await trio.open_tcp_stream(HOST, port))
 
     async def send(self, *args: str) -> None:

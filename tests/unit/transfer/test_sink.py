@@ -22,7 +22,7 @@ class RefusingCluster:
         self._error = error
         self._queued = 0
 
-    def pipeline(self, *, raise_on_error: bool) -> "RefusingCluster":
+    def pipeline(self, *, raise_on_error: bool) -> RefusingCluster:
         return self
 
     def queue(self, *args: object) -> None:

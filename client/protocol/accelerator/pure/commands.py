@@ -1,7 +1,5 @@
 """Many encoded commands that are sent together."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Any, Final

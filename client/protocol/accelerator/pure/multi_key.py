@@ -1,7 +1,5 @@
 """Splits a multi-key command into one part per slot, and merges the replies to the parts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import repeat

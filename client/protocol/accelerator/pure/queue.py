@@ -1,7 +1,5 @@
 """The commands that a pipeline has queued, and the handles to their results."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from typing import Any, Generic, Self, TypeVar
 

@@ -1,7 +1,5 @@
 """Operations on lists of replies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The storage of a request, and the encoding of a pipeline's requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeAlias, TypeVar
 

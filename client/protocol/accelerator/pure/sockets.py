@@ -4,8 +4,6 @@
 it forever. A `poll` before each receive would avoid that too, but adds a system call to every command.
 """
 
-from __future__ import annotations
-
 import errno
 import functools
 import os
@@ -34,7 +32,7 @@ def load_blocking_recv() -> BlockingRecv | None:
 
         # The result fits the default type, `int`. Declared argument types would slow down each call.
         c_recv = ctypes.CDLL(None, use_errno=True).recv
-    except (ImportError, OSError, AttributeError):
+    except ImportError, OSError, AttributeError:
         return None
     size = ctypes.c_size_t(RECEIVE_BYTES)
     spare_buffers: list[Any] = []

@@ -4,8 +4,6 @@ The cluster is a dict with expiry times that implements the few commands that th
 command and delivering its reply are separate steps, so other tasks can run in between.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable, Generator, Sequence
@@ -156,7 +154,7 @@ class Task:
     context: Context = attrs.field(factory=Context)
 
 
-def _send(step: Send | SendAll) -> Generator[Any, Any, None]:
+def _send(step: Send | SendAll) -> Generator[Any, Any]:
     with contextlib.suppress(ResponseError):  # the sender has stopped waiting for the reply
         yield step
 
@@ -245,7 +243,7 @@ class Simulation:
         self.version += 1
         store, version = self.rng.choice(self.stores), self.version
 
-        def invalidate() -> Generator[Any, Any, None]:
+        def invalidate() -> Generator[Any, Any]:
             yield from store.invalidate(["tag"]) if self.tagged else store.delete(KEYS)
             self.min_version = max(self.min_version, version)
 

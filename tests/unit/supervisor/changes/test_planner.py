@@ -52,7 +52,7 @@ class Cluster:
         schedule = schedule_with(Schedule(every_s=60), received_facts(config))
         return make_plan(options, running_host(config, schedule=schedule))
 
-    def apply(self, host: int, plan: Plan) -> "Cluster":
+    def apply(self, host: int, plan: Plan) -> Cluster:
         """Commit a plan, and reconcile both hosts."""
         draft = attrs.evolve(self.cluster_map, version=self.cluster_map.version + 1)
         cluster_map = to_change(self.configs[host], plan.swaps).apply(draft)
@@ -60,7 +60,7 @@ class Cluster:
         received = (each.with_cluster_wide_settings(cluster_map.settings) for each in configs)
         return Cluster(tuple(with_port_facts(each, received_facts(each)) for each in received), cluster_map)
 
-    def up(self, host: int, options: UpOptions) -> "Cluster":
+    def up(self, host: int, options: UpOptions) -> Cluster:
         return self.apply(host, self.plan(host, options))
 
     def description(self) -> object:

@@ -37,7 +37,7 @@ class Impostor:
         self.port: int = self._server.getsockname()[1]
         self.received = b""
 
-    def __enter__(self) -> "Impostor":
+    def __enter__(self) -> Impostor:
         self._thread.start()
         return self
 

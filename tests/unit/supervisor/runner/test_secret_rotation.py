@@ -16,7 +16,7 @@ class Host:
         self.own = BEFORE
         self.is_done = False
 
-    def accepts(self, other: "Host") -> bool:
+    def accepts(self, other: Host) -> bool:
         """Return whether `other` shares a secret with this host and can therefore authenticate."""
         ours, theirs = ({host.own} | (set() if host.is_done else {BEFORE}) for host in (self, other))
         return bool(ours & theirs)

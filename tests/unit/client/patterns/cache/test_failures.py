@@ -1,7 +1,5 @@
 """Loader exceptions are serialized faithfully, for waiters in other processes and for negative caching."""
 
-from __future__ import annotations
-
 import datetime
 import http
 import json

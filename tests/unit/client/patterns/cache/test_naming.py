@@ -1,7 +1,5 @@
 """Different functions never share cache keys. These tests need no server."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import importlib

@@ -1,7 +1,5 @@
 """Cached results are reconstructed from the function's return annotation. These tests need no server."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import enum
