@@ -5,13 +5,11 @@ import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from pycluster.bench.errors import BenchError
-
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 EXIT_INTERRUPTED = 130
 
@@ -40,7 +38,9 @@ def log(text: str) -> None:
     click.echo(f"{time.strftime('%H:%M:%S')} {text}", err=True)
 
 
-def output_option(*names: str, description: str) -> Callable[[Function], Function]:
+def output_option[Function: Callable[..., Any]](
+    *names: str, description: str
+) -> Callable[[Function], Function]:
     """Declare an option that names an output file, which is checked before anything is measured."""
     path_type = click.Path(dir_okay=False, path_type=Path)
     return click.option(*names, type=path_type, callback=_check_writable, help=description)

@@ -4,7 +4,7 @@ import datetime
 import platform
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 from rich.console import Console
@@ -20,7 +20,7 @@ from pycluster.runtime import clock
 # Output width in columns when writing to a file or pipe.
 OUTPUT_WIDTH = 200
 
-Verdict: TypeAlias = Literal["target", "floor", "missed", ""]
+type Verdict = Literal["target", "floor", "missed", ""]
 _VERDICT_STYLES: dict[str, str] = {"target": "green", "floor": "yellow", "missed": "bold red"}
 
 

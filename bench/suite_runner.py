@@ -7,7 +7,6 @@ import signal
 import sys
 from collections.abc import Callable, Generator, Mapping, Sequence, Sized
 from functools import partial
-from typing import TypeAlias, TypeVar
 
 import attrs
 
@@ -19,8 +18,6 @@ from pycluster.bench.errors import BenchError
 from pycluster.bench.runners.laps import run_laps
 from pycluster.bench.runners.setup import Measurements
 from pycluster.supervisor.errors import SupervisorError
-
-Batch = TypeVar("Batch", bound=Sized)
 
 OURS = "pycluster"
 BATCH_METRIC = "cpu per op (us)"
@@ -34,8 +31,8 @@ class Row:
     laps: Mapping[str, Sequence[Measurements]]
 
 
-Rows: TypeAlias = Generator[Row]
-Sides: TypeAlias = Mapping[str, Callable[[Batch], int]]
+type Rows = Generator[Row]
+type Sides[Batch: Sized] = Mapping[str, Callable[[Batch], int]]
 """The function of each side, which runs a batch and returns its CPU time in nanoseconds."""
 
 
@@ -44,7 +41,7 @@ def own_row(title: str, *laps: Measurements) -> Row:
     return Row(title, {OURS: laps})
 
 
-def compare_batches(title: str, sides: Sides[Batch], batches: Sequence[Batch]) -> Row:
+def compare_batches[Batch: Sized](title: str, sides: Sides[Batch], batches: Sequence[Batch]) -> Row:
     """Run each batch as one lap of every side, in alternating order."""
 
     def lap(side: Callable[[Batch], int], turn: int) -> Measurements:

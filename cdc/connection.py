@@ -4,7 +4,7 @@ import re
 import select
 import time
 from collections.abc import Callable, Mapping
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 import psycopg
 from psycopg import pq
@@ -18,7 +18,7 @@ TIMEOUT_S: Final = 10
 """The time after which either side considers a silent connection lost."""
 VERSION_MIN: Final = 14
 
-Rows: TypeAlias = list[list[str]]
+type Rows = list[list[str]]
 """A result in text format. NULL is an empty string."""
 
 _DEFAULT_PARAMETERS: Final = {

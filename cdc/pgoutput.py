@@ -8,7 +8,7 @@ Source: PostgreSQL documentation, "Logical Replication Message Formats" and "Str
 
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -33,7 +33,7 @@ _read_u16: Final = struct.Struct("!H").unpack_from
 _read_u32: Final = struct.Struct("!I").unpack_from
 _read_u64: Final = struct.Struct("!Q").unpack_from
 
-_Tagger: TypeAlias = tuple[bytes, Callable[[bytes], bytes] | None]
+type _Tagger = tuple[bytes, Callable[[bytes], bytes] | None]
 """The prefix of a column's row tags, and the function that makes its text canonical."""
 
 

@@ -3,7 +3,7 @@
 import select
 import time
 from collections.abc import Sequence
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 import attrs
 
@@ -24,8 +24,6 @@ from pycluster.client.errors import AuthenticationError, ClusterError, NoPermiss
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.circuit_breaker import RetryBudget
-
-R = TypeVar("R")
 
 HEARTBEAT_INTERVAL_S: Final = 0.2
 BARRIER_INTERVAL_S: Final = 0.005
@@ -201,7 +199,7 @@ class Session:
             self.status.as_of_ms, self._cache_error = batch.as_of_ms, ""
             self._report_state()
 
-    def _run_steps(self, steps: Steps[R]) -> R | None:
+    def _run_steps[R](self, steps: Steps[R]) -> R | None:
         """Return None if the cache has failed. The publisher then treats the affected partitions as a gap."""
         try:
             return self.driver.run(steps, hurry=CACHE_BUDGET)

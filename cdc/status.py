@@ -8,7 +8,7 @@ import re
 import socket
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from pycluster.cdc.errors import ConfigurationError
 from pycluster.client import Cluster, ClusterError
@@ -30,7 +30,7 @@ DETAIL_CHARS_MAX: Final = 2_000
 TABLES_MAX: Final = 10
 """The number of skipped tables, and of failing tables, that a report lists. The log has all of them."""
 
-State: TypeAlias = Literal["starting", "following", "standby", "failed", "stopped"]
+type State = Literal["starting", "following", "standby", "failed", "stopped"]
 
 
 class StatusReporter:

@@ -1,7 +1,6 @@
 """Connections that send each request exactly once to one port: no retries and no redirects."""
 
 import socket
-from typing import TypeVar
 
 from pycluster.chaos.access import Access
 from pycluster.supervisor.monitoring.connections.exchange import (
@@ -12,8 +11,6 @@ from pycluster.supervisor.monitoring.connections.exchange import (
     run_exchange_blocking,
 )
 from pycluster.supervisor.monitoring.connections.probe import Target
-
-T = TypeVar("T")
 
 REPLY_BYTES_MAX = 64 * 1024
 
@@ -47,7 +44,7 @@ class Connection:
     def _prepare(self, connection: socket.socket) -> None:
         """Initialise a new connection."""
 
-    def _run(self, exchange: Exchange[T]) -> T:
+    def _run[T](self, exchange: Exchange[T]) -> T:
         """Run an exchange, connecting first if necessary."""
         try:
             if self._socket is None:

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 import attrs
 import psutil
@@ -22,8 +22,6 @@ from pycluster.chaos.boot import boot
 from pycluster.chaos.signals import stop_processes
 from pycluster.chaos.slow_link import NICENESS, SlowLink, link_process
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-
-T = TypeVar("T")
 
 SUBNET = "10.77.0"
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
@@ -65,7 +63,7 @@ class Machine:
         finally:
             os.close(before)
 
-    def run(self, function: Callable[[], T]) -> T:
+    def run[T](self, function: Callable[[], T]) -> T:
         """Call a function inside this machine's namespace."""
         with self.in_namespace():
             return function()

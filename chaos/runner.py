@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import attrs
 
@@ -30,8 +29,6 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.transfer.endpoints import cluster_endpoint
-
-ContextT = TypeVar("ContextT")
 
 MEMCACHED_PORT = 11211
 PROXY_PORT, PLAIN_PROXY_PORT, MEMCACHED_PROXY_PORT = 6380, 6381, 11212
@@ -151,7 +148,7 @@ def _direct_workload(
     return DirectWorkload(topology, plan.seed, partial(timeline.record, is_fault=False), access)
 
 
-def _bind(actions: Mapping[str, Callable[[ContextT], None]], context: ContextT) -> Actions:
+def _bind[ContextT](actions: Mapping[str, Callable[[ContextT], None]], context: ContextT) -> Actions:
     return {name: partial(action, context) for name, action in actions.items()}
 
 

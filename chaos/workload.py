@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import attrs
 
@@ -17,7 +17,6 @@ from pycluster.chaos.linearizability import Operation
 from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.polling import retry_on
 
-T = TypeVar("T")
 NamespaceContext = Callable[[], AbstractContextManager[None]]
 """Returns a context manager that moves the current thread into a client's network namespace."""
 OPERATION_TIMEOUT_S = 2.0
@@ -171,7 +170,7 @@ class Workload:
             record.ack_times.append(end)
 
 
-def retry(attempt: Callable[[], T]) -> T:
+def retry[T](attempt: Callable[[], T]) -> T:
     """Retry ``attempt`` for up to 30 seconds, since a recovering cluster may fail a few times."""
     return retry_on((ClusterError,), attempt, RETRY_TIMEOUT_S)
 

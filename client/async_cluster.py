@@ -1,7 +1,7 @@
 """The async client, for trio and asyncio."""
 
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
-from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
+from typing import Any, Literal, Self, Unpack, overload
 
 import anyio
 import attrs
@@ -26,17 +26,15 @@ from pycluster.client.pipelines.queue import merge_replies
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.fan_out import CHUNK_COMMANDS_MAX
-from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
+from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_pubsub import AsyncPubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget
 from pycluster.client.routing.outages import tolerate_startup_outage
 
-R = TypeVar("R")
 
-
-class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, OperationRunner, Generic[V]):
+class AsyncCluster[V: (bytes, str)](AsyncCommands[V], AsyncIteration[V], PicklableClient, OperationRunner):
     """A client for a cluster or a standalone server. It is safe to share between tasks.
 
     The client connects lazily: on the first command, on entering ``async with``, or on :meth:`connect`.
@@ -414,7 +412,7 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
                 return results + [exc] * (count - start)
         return results
 
-    def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> Awaitable[R]:
+    def run[R](self, operation: Operation[R], hurry: RetryBudget | None = None) -> Awaitable[R]:
         """Execute an operation and return its result. All typed command methods go through this method.
 
         Args:
@@ -431,10 +429,10 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
             return result
         return self._run_split_operation(operation)
 
-    async def _decode_reply(self, request: Request[R], reply: Awaitable[Any]) -> R:
+    async def _decode_reply[R](self, request: Request[R], reply: Awaitable[Any]) -> R:
         return request.result(await reply)
 
-    async def _run_split_operation(self, operation: Operation[R]) -> R:
+    async def _run_split_operation[R](self, operation: Operation[R]) -> R:
         await self._executor.ensure_slots_loaded()
         if type(operation) is BroadcastRequest:
             outcome: R | Exception = await self._broadcast(operation)
@@ -447,12 +445,12 @@ class AsyncCluster(AsyncCommands[V], AsyncIteration[V], PicklableClient, Operati
         finally:
             del outcome  # a cycle through the traceback would keep a dropped client's connections open
 
-    async def _execute_and_merge(self, operation: Operation[R]) -> R | Exception:
+    async def _execute_and_merge[R](self, operation: Operation[R]) -> R | Exception:
         parts = operation.parts(self._executor.router.slots)
         replies = await self._executor.execute_parts(parts, self.options.timeout_ms)
         return merge_replies(operation, parts, replies)
 
-    async def _broadcast(self, operation: Operation[R]) -> R | Exception:
+    async def _broadcast[R](self, operation: Operation[R]) -> R | Exception:
         outcomes: list[R | Exception] = []
 
         async def attempt() -> bool:

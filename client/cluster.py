@@ -3,7 +3,7 @@
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Generic, Literal, Self, TypeVar, Unpack, overload
+from typing import Any, Literal, Self, Unpack, overload
 
 import attrs
 
@@ -27,17 +27,15 @@ from pycluster.client.pipelines.transaction import Transaction
 from pycluster.client.pipelines.transaction_steps import RETRYABLE_ERRORS, TransactionRetryPolicy
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.fan_out import CHUNK_COMMANDS_MAX
-from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request, V
+from pycluster.client.protocol.request import BroadcastRequest, Operation, OperationRunner, Part, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.pubsub import PubSub
 from pycluster.client.routing.acknowledgement import build_wait_part, is_wait_command
 from pycluster.client.routing.circuit_breaker import CircuitBreaker, RetryBudget
 from pycluster.client.routing.outages import tolerate_startup_outage
 
-R = TypeVar("R")
 
-
-class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunner, Generic[V]):
+class Cluster[V: (bytes, str)](BlockingCommands[V], Iteration[V], PicklableClient, OperationRunner):
     """A client for a cluster or a standalone server. It is safe to share between threads.
 
     The client connects lazily: on the first command, on entering ``with``, or on :meth:`connect`.
@@ -404,7 +402,7 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
                 return results + [exc] * (count - start)
         return results
 
-    def run(self, operation: Operation[R], hurry: RetryBudget | None = None) -> R:
+    def run[R](self, operation: Operation[R], hurry: RetryBudget | None = None) -> R:
         """Execute an operation and return its result. All typed command methods go through this method.
 
         Args:
@@ -421,10 +419,10 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
             return result
         return self._run_split_operation(operation)
 
-    def _decode_reply(self, request: Request[R], reply: Any) -> R:
+    def _decode_reply[R](self, request: Request[R], reply: Any) -> R:
         return request.result(reply)
 
-    def _run_split_operation(self, operation: Operation[R]) -> R:
+    def _run_split_operation[R](self, operation: Operation[R]) -> R:
         self._executor.ensure_slots_loaded()
         if type(operation) is BroadcastRequest:
             outcome: R | Exception = self._broadcast(operation)
@@ -437,12 +435,12 @@ class Cluster(BlockingCommands[V], Iteration[V], PicklableClient, OperationRunne
         finally:
             del outcome  # a cycle through the traceback would keep a dropped client's connections open
 
-    def _execute_and_merge(self, operation: Operation[R]) -> R | Exception:
+    def _execute_and_merge[R](self, operation: Operation[R]) -> R | Exception:
         parts = operation.parts(self._executor.router.slots)
         replies = self._executor.execute_parts(parts, self.options.timeout_ms)
         return merge_replies(operation, parts, replies)
 
-    def _broadcast(self, operation: Operation[R]) -> R | Exception:
+    def _broadcast[R](self, operation: Operation[R]) -> R | Exception:
         outcomes: list[R | Exception] = []
 
         def attempt() -> bool:

@@ -1,7 +1,5 @@
 """Events passed to the ``on_event`` callback: redirects, retries, reconnections and stale hits."""
 
-from typing import TypeAlias
-
 import attrs
 
 from pycluster.client.address import Address
@@ -60,4 +58,4 @@ class StaleHit:
     key: str
 
 
-Event: TypeAlias = Redirected | Retried | Reconnected | StaleHit
+type Event = Redirected | Retried | Reconnected | StaleHit

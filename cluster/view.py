@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 from functools import cached_property
 from types import MappingProxyType
-from typing import Any
+from typing import Any, Self
 
 import attrs
 from attrs.validators import and_, ge, instance_of, le, lt
@@ -251,7 +251,7 @@ class ClusterView:
         return MappingProxyType(shards)
 
     @cached_property
-    def sharded(self) -> ClusterView:
+    def sharded(self) -> Self:
         """The view that cluster clients see, which omits the nodes behind plain ports."""
         nodes = tuple(node for node in self.nodes if not node.plain_port)
         return self if len(nodes) == len(self.nodes) else attrs.evolve(self, nodes=nodes)

@@ -16,7 +16,7 @@ import typing
 from collections.abc import Callable, Mapping
 from functools import cache, cached_property
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 import attrs
@@ -31,8 +31,6 @@ default value, so that processes of the previous release can still decode the me
 
 INT_MIN, INT_MAX = -(2**63), 2**63 - 1
 
-T = TypeVar("T")
-C = TypeVar("C", bound=type)
 
 _pinned_names: dict[type, dict[str, str]] = {}
 
@@ -93,7 +91,7 @@ class PackedRecord(abc.ABC):
         """Decode the result of `pack`. Raises `ValueError` or `TypeError` for invalid input."""
 
 
-def wire_names(**names: str) -> Callable[[C], C]:
+def wire_names[C: type](**names: str) -> Callable[[C], C]:
     """Class decorator that encodes fields under other names, given as `attribute="wire_name"`.
 
     Wire names appear in messages between releases, in `bus.state` and in cluster map digests, so they must
@@ -115,7 +113,7 @@ def to_plain(record: object) -> dict[str, Any]:
     return plain
 
 
-def from_plain(kind: type[T], plain: object, name: str) -> T:
+def from_plain[T](kind: type[T], plain: object, name: str) -> T:
     """Build an instance of an attrs class from the map of its fields.
 
     Args:

@@ -7,7 +7,7 @@ sockets. Wait until :meth:`Engine.fileno` is readable, then call :meth:`Engine.t
 from collections.abc import Mapping, Sequence, Set
 from os import PathLike
 from pathlib import Path
-from typing import Any, Literal, TypeAlias, TypedDict, final
+from typing import Any, Literal, TypedDict, final
 
 class EngineError(Exception):
     """An engine operation failed, for example because of a socket error, an invalid setting or an unknown
@@ -61,7 +61,7 @@ class TlsLink:
 # Values accepted by `Engine.reply`. str and bytes: bulk string; dict: map (flat array in RESP2); None: null;
 # bool, int and float: their RESP3 types, or Redis's RESP2 equivalents; list and tuple: array; set and
 # frozenset: set.
-ReplyValue: TypeAlias = (
+type ReplyValue = (
     Reply
     | str
     | bytes
@@ -74,12 +74,12 @@ ReplyValue: TypeAlias = (
     | None
 )
 
-ReplicationPosition: TypeAlias = tuple[int, str, int, str]
+type ReplicationPosition = tuple[int, str, int, str]
 """A replication position: shard version, replication id, offset and shard id. The shard id is empty if it is
 unknown or the data is not from a cluster.
 """
 
-PauseReason: TypeAlias = Literal["handover", "shutdown"]
+type PauseReason = Literal["handover", "shutdown"]
 
 class LoadingProgress(TypedDict):
     """The progress of loading a file. ``ignored`` counts invalid function libraries."""

@@ -5,7 +5,7 @@ replies.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -36,8 +36,8 @@ class NoReply:
 OK: Final = SimpleString("OK")
 NO_REPLY: Final = NoReply()
 
-PlainValue: TypeAlias = str | bytes | int | Sequence["PlainValue"] | Mapping[str, "PlainValue"] | None
-CommandReply: TypeAlias = SimpleString | VerbatimString | NoReply | PlainValue
+type PlainValue = str | bytes | int | Sequence["PlainValue"] | Mapping[str, "PlainValue"] | None
+type CommandReply = SimpleString | VerbatimString | NoReply | PlainValue
 
 
 def ok_or_raise(problem: str) -> CommandReply:

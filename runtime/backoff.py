@@ -1,17 +1,16 @@
 """Exponential backoff. It reads no clock and no system randomness, so the simulator can run it."""
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import random
 
-Delay = TypeVar("Delay", int, float)
 
 STEPS_MAX = 64
 """The cap on the exponent, because the number of failures is unbounded."""
 
 
-def backoff_delay(initial: Delay, maximum: Delay, step: int, factor: Delay = 2) -> Delay:
+def backoff_delay[Delay: (int, float)](initial: Delay, maximum: Delay, step: int, factor: Delay = 2) -> Delay:
     """Return the delay before retry number `step`, starting at 0, in the unit of `initial`."""
     delay: Delay = initial * factor ** min(step, STEPS_MAX)
     return min(delay, maximum)
@@ -22,7 +21,7 @@ def jittered(delay: float, rng: random.Random) -> float:
     return delay * (0.5 + rng.random() / 2)
 
 
-class ExponentialBackoff(Generic[Delay]):
+class ExponentialBackoff[Delay: (int, float)]:
     """The delays of one retry loop. `retries` counts the delays since the last reset."""
 
     def __init__(self, initial: Delay, maximum: Delay, factor: Delay = 2) -> None:

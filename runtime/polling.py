@@ -3,11 +3,8 @@
 import math
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from pycluster.runtime import clock
-
-T = TypeVar("T")
 
 
 def poll(timeout_s: float, interval_s: float = 0.05) -> Iterator[None]:
@@ -19,7 +16,7 @@ def poll(timeout_s: float, interval_s: float = 0.05) -> Iterator[None]:
         yield
 
 
-def retry_on(
+def retry_on[T](
     errors: tuple[type[Exception], ...], attempt: Callable[[], T], timeout_s: float, interval_s: float = 0.0
 ) -> T:
     """Call `attempt` until it raises none of `errors`. After `timeout_s`, re-raise its last error."""

@@ -4,7 +4,6 @@ bus).
 
 import json
 from collections.abc import Iterable
-from typing import TypeVar
 
 import attrs
 
@@ -44,9 +43,6 @@ class HangRecord:
     outcome: str
 
 
-Entry = TypeVar("Entry", RestartRecord, HangRecord)
-
-
 def parse_restarts(lines: Iterable[str]) -> list[RestartRecord]:
     """Parse the `RestartRecord` records in `lines`, skipping other kinds, such as failover records."""
     return _parse_entries(lines, RestartRecord)
@@ -57,7 +53,9 @@ def parse_hangs(lines: Iterable[str]) -> list[HangRecord]:
     return _parse_entries(lines, HangRecord)
 
 
-def _parse_entries(lines: Iterable[str], kind: type[Entry]) -> list[Entry]:
+def _parse_entries[Entry: (RestartRecord, HangRecord)](
+    lines: Iterable[str], kind: type[Entry]
+) -> list[Entry]:
     found: list[Entry] = []
     for line in lines:
         try:

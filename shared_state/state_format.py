@@ -28,7 +28,6 @@ had a single body that stored a view; it is still read, but never written.
 
 import hashlib
 from collections.abc import Callable
-from typing import TypeVar
 
 import attrs
 import cbor2
@@ -48,8 +47,6 @@ AREA_BYTES_MIN = 64 * 1_024
 _DIGEST_BYTES = 16
 _PREFIX_BYTES = len(MAGIC) + 4 + 4
 _AREA_HEADER_BYTES = 8 + 4 + _DIGEST_BYTES
-
-T = TypeVar("T")
 
 
 class StateFileError(Exception):
@@ -174,7 +171,7 @@ def _parse_legacy_state(data: bytes) -> LegacyState:
     return _decode(LegacyState, body, ignored_field="accepted_claims")
 
 
-def _decode(kind: type[T], body: bytes, ignored_field: str = "") -> T:
+def _decode[T](kind: type[T], body: bytes, ignored_field: str = "") -> T:
     try:
         fields = decode_body(body)
         fields.pop(ignored_field, None)

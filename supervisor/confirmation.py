@@ -2,14 +2,12 @@
 
 import os
 from collections.abc import Callable, Sequence
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import attrs
 import click
 
 from pycluster.supervisor.errors import InvalidChangeError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 @attrs.frozen(kw_only=True)
@@ -53,7 +51,7 @@ def print_notes(lines: Sequence[str]) -> None:
         click.echo(line, err=True)
 
 
-def yes_option(command: F) -> F:
+def yes_option[F: Callable[..., Any]](command: F) -> F:
     """Add `--yes` to a command that calls `confirm_impact`."""
     return click.option("--yes", is_flag=True, help="Do not ask before data is evicted or deleted.")(command)
 

@@ -1,15 +1,11 @@
 """Runs the requests to several servers concurrently, so that their round trips do not add up."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 import trio
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-
-async def gather(request: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
+async def gather[T, R](request: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
     """Return the result of `request` for each item, or raise the first error once all calls have ended.
 
     A failure cancels no other call, so that one failed server does not leave the remaining servers paused.

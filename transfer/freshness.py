@@ -12,7 +12,7 @@ A deposed primary still reports ``role:master``, so the evidence has to involve 
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import attrs
 
@@ -27,8 +27,6 @@ from pycluster.transfer.errors import StaleDataError
 from pycluster.transfer.proxy_ports import is_proxy
 from pycluster.transfer.replies import is_unknown_command, reply_to_dict
 from pycluster.transfer.slot_ownership import SlotOwnership, format_slot_bitmap
-
-T = TypeVar("T")
 
 TIMEOUT_MS = 10_000
 REPLICA_TIMEOUT_MS = 1_000
@@ -186,7 +184,7 @@ class FreshnessVerifier:
         return Connection.open(address, self._options, deadline_ms=clock.monotonic_ms() + timeout_ms)
 
 
-def verify(options: ClientOptions, check: Callable[[FreshnessVerifier], T]) -> T:
+def verify[T](options: ClientOptions, check: Callable[[FreshnessVerifier], T]) -> T:
     """Retry `check` for up to `WAIT_TIMEOUT_MS` until it passes. Otherwise, re-raise its last
     `StaleDataError`.
     """

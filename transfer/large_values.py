@@ -9,7 +9,7 @@ import hashlib
 import re
 from collections.abc import Callable, Generator, Sequence
 from functools import cache
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import attrs
 
@@ -35,8 +35,7 @@ _REQUEST_OVERHEAD_BYTES = 64 * 1024
 _DEFAULT_LIMITS = {"proto-max-bulk-len": 512 << 20, "client-query-buffer-limit": 1 << 30}
 _MATCH_BUFFER_KEY = re.compile(rb"\{\d+\}pycluster:restore:[0-9a-f]{32}").fullmatch
 
-R = TypeVar("R")
-RequestSteps: TypeAlias = Generator[tuple[Request[Any], float], Any, R]
+type RequestSteps[R] = Generator[tuple[Request[Any], float], Any, R]
 """Yields each request with its timeout in seconds, and receives its reply or its error."""
 
 
@@ -151,7 +150,7 @@ def is_buffer_key(key: bytes) -> bool:
     return _MATCH_BUFFER_KEY(key) is not None
 
 
-def run_requests(client: Cluster[bytes], steps: RequestSteps[R]) -> R:
+def run_requests[R](client: Cluster[bytes], steps: RequestSteps[R]) -> R:
     """Run `steps` with the blocking client. Raises ClusterError."""
     try:
         request, timeout_s = next(steps)
@@ -164,7 +163,7 @@ def run_requests(client: Cluster[bytes], steps: RequestSteps[R]) -> R:
         return result
 
 
-async def run_requests_async(client: AsyncCluster[bytes], steps: RequestSteps[R]) -> R:
+async def run_requests_async[R](client: AsyncCluster[bytes], steps: RequestSteps[R]) -> R:
     """Run `steps` with the async client. Raises ClusterError."""
     try:
         request, timeout_s = next(steps)

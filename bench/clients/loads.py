@@ -4,7 +4,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import anyio
 
@@ -17,8 +17,8 @@ CONCURRENT_TASKS = 100
 PIPELINE_DEPTH = 100
 """Applies to the async client. The blocking client pipelines all keys at once."""
 
-Node: TypeAlias = tuple[str, int]
-Load: TypeAlias = Callable[[Node, int], float]
+type Node = tuple[str, int]
+type Load = Callable[[Node, int], float]
 """Runs the given number of operations against a cluster and returns the benchmark's metric."""
 
 

@@ -4,7 +4,6 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TypeAlias
 
 import click
 from rich.console import Console
@@ -24,7 +23,7 @@ _QUICK_SCALE = 0.1
 # Number of concurrent replays. Paced replays sleep most of the time.
 _CONCURRENT_REPLAYS = 16
 
-Cache: TypeAlias = ServerCache | SimulatedCache | Caffeine
+type Cache = ServerCache | SimulatedCache | Caffeine
 CACHES: tuple[Cache, ...] = (
     *(ServerCache("pycluster", f"allkeys-{name}") for name in ("s3fifo", "wtinylfu", "lru", "lfu")),
     *(ServerCache("valkey", f"allkeys-{name}") for name in ("lru", "lfu")),

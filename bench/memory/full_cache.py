@@ -6,15 +6,13 @@ import shutil
 import socket
 import threading
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import attrs
 
 from pycluster.bench.runners.cluster.detached import DetachedCluster
 from pycluster.bench.wire import execute
 from pycluster.runtime.threads import in_background
-
-Sample = TypeVar("Sample")
 
 PORT_COUNT = 10
 SAMPLE_INTERVAL_S = 0.05
@@ -69,7 +67,7 @@ class FullCache:
 
 
 @contextlib.contextmanager
-def sampling(read: Callable[[], Sample]) -> Iterator[list[Sample]]:
+def sampling[Sample](read: Callable[[], Sample]) -> Iterator[list[Sample]]:
     """Yield a list to which a thread appends the results of ``read`` during the block."""
     samples = [read()]
 

@@ -3,7 +3,6 @@
 import contextlib
 from collections.abc import Sequence
 from functools import partial
-from typing import TypeAlias
 
 import attrs
 
@@ -17,7 +16,7 @@ from pycluster.bench.runners.laps import Lap, run_laps
 from pycluster.bench.runners.setup import Cores, Measurements, Setup
 from pycluster.bench.servers import ServerKind
 
-DeploymentLoad: TypeAlias = PortsLoad | ApplicationLoad
+DeploymentLoad = PortsLoad | ApplicationLoad
 
 
 @attrs.define

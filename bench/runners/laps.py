@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, cast
 
 from pycluster.bench import _loadgen, processes
 from pycluster.bench.errors import BenchError
@@ -10,10 +10,7 @@ from pycluster.bench.runners.setup import Measurements
 from pycluster.bench.servers import Server
 from pycluster.bench.wire import Connection
 
-Result = TypeVar("Result")
-Items = TypeVar("Items", bound=Sequence[Any])
-
-Lap: TypeAlias = Callable[[int], Measurements]
+type Lap = Callable[[int], Measurements]
 """Runs one lap on running processes. The argument is the turn, for laps that call `alternate` themselves."""
 
 LAP_S = 0.1
@@ -29,13 +26,13 @@ def run_laps(
     return [list(column) for column in zip(*results[warm_up_turns:], strict=True)]
 
 
-def alternate(turn: int, *sides: Callable[[], Result]) -> list[Result]:
+def alternate[Result](turn: int, *sides: Callable[[], Result]) -> list[Result]:
     """Call all ``sides``, in reverse order if ``turn`` is odd. The results are always in argument order."""
     step = -1 if turn % 2 else 1
     return [side() for side in sides[::step]][::step]
 
 
-def split(items: Items, size: int) -> list[Items]:
+def split[Items: Sequence[Any]](items: Items, size: int) -> list[Items]:
     """Return consecutive batches of ``size`` items. The last one may be shorter."""
     return [cast(Items, items[start : start + size]) for start in range(0, len(items), size)]
 

@@ -1,7 +1,7 @@
 """The runner of each benchmark type."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, get_type_hints
 
 from pycluster.bench.definitions.kinds.base import Benchmark
 from pycluster.bench.definitions.kinds.cluster import PlainRelay, SlotMigration
@@ -30,10 +30,8 @@ from pycluster.bench.runners.cluster import (
 )
 from pycluster.bench.runners.setup import Setup
 
-Result = TypeVar("Result")
 
-
-def _by_type(
+def _by_type[Result](
     *runners: Callable[[Any, Setup], Result],
 ) -> dict[type[Benchmark], Callable[[Any, Setup], Result]]:
     """Index runners by the annotation of their argument ``benchmark``."""

@@ -4,7 +4,6 @@ import contextlib
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TypeAlias
 
 import attrs
 
@@ -27,7 +26,7 @@ from pycluster.bench.tls_port import TlsPort
 
 BATCH_ROWS_MAX = 6
 
-Round: TypeAlias = list[list[Measurements]]
+type Round = list[list[Measurements]]
 """The laps of each server in one round of one benchmark."""
 
 

@@ -5,7 +5,6 @@ import os
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeAlias
 
 import attrs
 
@@ -14,7 +13,7 @@ from pycluster.bench.errors import BenchError
 from pycluster.bench.servers import Server, ServerKind, running_server
 from pycluster.runtime.threads import in_background
 
-Measurements: TypeAlias = dict[str, float]
+type Measurements = dict[str, float]
 """Maps a metric name to its value."""
 
 

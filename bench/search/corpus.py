@@ -2,13 +2,12 @@
 
 import itertools
 import random
-from typing import TypeAlias
 
 import attrs
 import numpy as np
 from numpy.typing import NDArray
 
-Vectors: TypeAlias = NDArray[np.float32]
+type Vectors = NDArray[np.float32]
 
 WORDS_PER_TEXT, VOCABULARY_SIZE, TAG_COUNT = 50, 50_000, 100
 DIMENSIONS = 384

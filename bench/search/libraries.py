@@ -8,7 +8,7 @@ import os
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 import hnswlib
 import numpy as np
@@ -20,8 +20,7 @@ from pycluster.bench.errors import BenchError
 from pycluster.bench.search.corpus import DIMENSIONS, TAG_COUNT, Document, Vectors
 from pycluster.bench.servers import REPOSITORY_ROOT, temporary_directory
 
-Integers: TypeAlias = NDArray[np.int64]
-Result = TypeVar("Result")
+type Integers = NDArray[np.int64]
 
 K = 10
 # The defaults of FT.CREATE.
@@ -30,7 +29,7 @@ WRITER_HEAP_BYTES = 512 << 20
 WORKER = REPOSITORY_ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release/examples/bench_worker"
 
 
-def timed(work: Callable[[], Result]) -> tuple[int, Result]:
+def timed[Result](work: Callable[[], Result]) -> tuple[int, Result]:
     """Return the CPU time that all threads of this process spend during ``work``, and its result."""
     start_ns = time.process_time_ns()
     result = work()

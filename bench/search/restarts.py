@@ -3,7 +3,6 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeAlias
 
 from pycluster.bench.entry_point import log
 from pycluster.bench.errors import BenchError
@@ -15,7 +14,7 @@ from pycluster.bench.wire import Connection, encode
 from pycluster.client import Cluster, ClusterError
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
-Query: TypeAlias = tuple[str | bytes | int, ...]
+type Query = tuple[str | bytes | int, ...]
 
 NODE_OPTIONS = ("--search-timeout", "0")
 PAUSE_S = 0.05

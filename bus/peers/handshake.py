@@ -12,7 +12,7 @@ the password (:mod:`pycluster.bus.peers.password_exchange`). The messages call s
 import hmac
 import os
 from hashlib import sha256
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 import attrs
 from attrs.validators import and_, instance_of, max_len, min_len, optional
@@ -41,8 +41,6 @@ ENCRYPTION_NONCE_BYTES = 12
 VERSION_CHARS_MAX = 40
 
 ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls-cluster yes"
-
-M = TypeVar("M")
 
 
 class PeerError(Exception):
@@ -298,7 +296,7 @@ class _Handshake:
         except (InvalidTag, ValueError) as exc:
             raise PeerError("cannot decrypt the data sent by the peer") from exc
 
-    def _expect(self, kind: type[M]) -> M | None:
+    def _expect[M](self, kind: type[M]) -> M | None:
         """Return the next message, which must be of type `kind`, or None if it is incomplete."""
         return cast(M | None, self._expect_one_of(kind))
 

@@ -9,13 +9,10 @@ import struct
 import termios
 from collections.abc import Awaitable, Callable
 from math import inf
-from typing import TypeVar
 
 import trio
 
 from pycluster.runtime.sockets.tcp_links import PROBE_INTERVAL_S, LinkTimeout, check_not_stalled
-
-T = TypeVar("T")
 
 RELAXED_PROBE_IDLE_S = 30
 """The idle time before a TCP keepalive probe, on connections that exist between all pairs of hosts."""
@@ -39,7 +36,7 @@ class StallDetector:
         if self._check_s == inf or (due_s - self._check_s > PROBE_INTERVAL_S and self._is_acknowledged()):
             self._check_s = self._receiving.deadline = due_s
 
-    async def receive(self, receive: Callable[[], Awaitable[T]]) -> T:
+    async def receive[T](self, receive: Callable[[], Awaitable[T]]) -> T:
         """Return the result of `receive`, which must be safe to cancel and repeat.
 
         Raises:

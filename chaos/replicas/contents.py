@@ -7,13 +7,13 @@ index contents and the records of idempotency tokens.
 
 import enum
 from os.path import commonprefix
-from typing import IO, TypeAlias
+from typing import IO
 
 from pycluster.chaos.replicas.rdb_reader import RdbReader
 from pycluster.chaos.replicas.values import read_value
 from pycluster.node._engine import search_catalog_commands
 
-Contents: TypeAlias = dict[str, str]
+type Contents = dict[str, str]
 """A text for each key, for each function library and for the index definitions. Equal data has equal text."""
 
 _HEADER_BYTES = 9

@@ -105,7 +105,7 @@ def format_key_table(
     keys = [format_key(row[0], width=key_width_max) for row in rows]
     key_width = min(max(map(cell_len, keys)), key_width_max or KEY_WIDTH_PADDED_MAX)
     return [
-        "  ".join([key + " " * (key_width - cell_len(key)), *map(justify, row[1:], widths)])
+        "  ".join([key + " " * (key_width - cell_len(key)), *map(justify, row[1:], widths, strict=False)])
         for key, row in zip(keys, rows, strict=True)
     ]
 

@@ -5,7 +5,7 @@ import shlex
 import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -16,8 +16,6 @@ from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
 
 YES_NO = click.Choice(["yes", "no"])
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class ClusterPath(click.Path):
@@ -68,7 +66,7 @@ def _access_denied_message(path: Path) -> str:
     )
 
 
-def directory_option(command: F) -> F:
+def directory_option[F: Callable[..., Any]](command: F) -> F:
     """Add `--dir`, which selects one of the clusters on this host."""
     return click.option(
         "--dir",
@@ -79,7 +77,7 @@ def directory_option(command: F) -> F:
     )(command)
 
 
-def password_file_option(purpose: str) -> Callable[[F], F]:
+def password_file_option[F: Callable[..., Any]](purpose: str) -> Callable[[F], F]:
     """Return `--password-file`, for `client_password`. `purpose` names the password in the help."""
     text = f"Read {purpose} from this file.  [default: $REDISCLI_AUTH]"
     return click.option("--password-file", type=click.Path(dir_okay=False), help=text)
@@ -94,7 +92,7 @@ def settings_from_options(named: Mapping[str, object]) -> dict[str, str]:
     return {name.replace("_", "-"): str(named[name]) for name in names if named.get(name) is not None}
 
 
-def tls_options(command: F) -> F:
+def tls_options[F: Callable[..., Any]](command: F) -> F:
     """Add the TLS options."""
     command = click.option(
         "--tls-name",
@@ -136,7 +134,7 @@ def _validate_tls_names(
     return tuple(value for value in values if value)
 
 
-def host_options(command: F) -> F:
+def host_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options for joining a cluster, and the host's addresses, zone, directory and log format."""
     options = (
         click.option(

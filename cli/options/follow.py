@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import attrs
 import click
@@ -17,8 +17,6 @@ from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 FOLLOW_OPTIONS = (
     "--follow",
     "--follow-file",
@@ -29,7 +27,7 @@ FOLLOW_OPTIONS = (
 )
 
 
-def follow_options(command: F) -> F:
+def follow_options[F: Callable[..., Any]](command: F) -> F:
     """Add the `FOLLOW_OPTIONS` to a command."""
     options = (
         click.option(

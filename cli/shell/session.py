@@ -181,7 +181,7 @@ class Session:
             if self._is_aborted:
                 raise UsageError("EXECABORT Transaction discarded because of previous errors.")
             replies = transaction.execute()
-        yield list(map(decode_text_reply, self._queued, replies))
+        yield list(map(decode_text_reply, self._queued, replies, strict=True))
         for number, (args, reply) in enumerate(zip(self._queued, replies, strict=True), 1):
             if isinstance(reply, Exception):
                 raise ResponseError(

@@ -3,17 +3,17 @@
 import datetime
 from collections.abc import Iterable, Mapping
 from itertools import chain
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from pycluster.client.errors import UsageError
 from pycluster.client.protocol.resp import Argument
 
-OneOrMany: TypeAlias = Argument | Iterable[Argument]
+type OneOrMany = Argument | Iterable[Argument]
 """A single argument or an iterable of arguments."""
 
-Duration: TypeAlias = int | datetime.timedelta
+type Duration = int | datetime.timedelta
 """A duration. An integer is interpreted in the command's unit (seconds or milliseconds)."""
-Timestamp: TypeAlias = int | datetime.datetime
+type Timestamp = int | datetime.datetime
 """A point in time. An integer is a Unix timestamp in the command's unit (seconds or milliseconds)."""
 
 ExpireCondition = Literal["NX", "XX", "GT", "LT"]
@@ -21,7 +21,7 @@ ExpireCondition = Literal["NX", "XX", "GT", "LT"]
 (GT) or earlier (LT).
 """
 
-CommandArgs: TypeAlias = tuple[Argument, ...]
+type CommandArgs = tuple[Argument, ...]
 
 
 def flatten_args(first: OneOrMany, others: Iterable[Argument] = ()) -> CommandArgs:

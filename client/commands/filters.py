@@ -5,11 +5,11 @@ from typing import Any
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flag_args, flatten_args, options
 from pycluster.client.commands.builders import request
-from pycluster.client.protocol.request import CommandSet, Request, V, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument
 
 
-class BloomCommands(CommandSet[V]):
+class BloomCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for Bloom filters. A filter can report false positives, but no false negatives."""
 
     @command
@@ -108,7 +108,7 @@ class BloomCommands(CommandSet[V]):
         return request("BF.LOADCHUNK", key, cursor, data, decode=replies.as_bool)
 
 
-class CuckooCommands(CommandSet[V]):
+class CuckooCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for cuckoo filters, which also support deletion."""
 
     @command

@@ -16,7 +16,7 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument
 
 
@@ -33,7 +33,7 @@ def _expire_request(
     return Request((name, key, when, *args), key, WRITE, replies.as_bool)
 
 
-class GenericCommands(CommandSet[V]):
+class GenericCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for deleting, expiring, renaming and inspecting keys."""
 
     @command

@@ -7,7 +7,7 @@ from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, check_mutually_exclusive, flag_args, options
 from pycluster.client.commands.builders import request
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -70,7 +70,7 @@ def _area_args(
     raise UsageError("specify either a radius, or both width and height")
 
 
-class GeoCommands(CommandSet[V]):
+class GeoCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for storing and searching locations by longitude and latitude."""
 
     @command

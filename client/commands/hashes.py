@@ -22,7 +22,7 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.builders import request, scan_request
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -55,7 +55,7 @@ def _field_expire_request(
     return request(command_name, name, when, *flag_args(**conditions), "FIELDS", len(fields), *fields)
 
 
-class HashCommands(CommandSet[V]):
+class HashCommands[V: (bytes, str)](CommandSet[V]):
     """Commands on hashes, which map fields to values under one key."""
 
     @command

@@ -4,7 +4,7 @@
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 from pycluster.client.address import Address
 from pycluster.client.commands import info
@@ -19,7 +19,7 @@ from pycluster.client.commands.scan_coverage import (
 )
 from pycluster.client.errors import ClusterError, ResponseError
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Request, V
+from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pycluster.client.executors.executor import Executor
 
 
-class Iteration(ABC, Generic[V]):
+class Iteration[V: (bytes, str)](ABC):
     """The SCAN-based iterators of the blocking client.
 
     An element that exists for the entire iteration is returned at least once, or the iteration raises an

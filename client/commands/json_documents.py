@@ -12,13 +12,13 @@ from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, check_mutually_exclusive, flag_args, flatten_args
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command
 from pycluster.client.protocol.resp import Argument
 
 _encode: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
 
 
-class JsonCommands(CommandSet[V]):
+class JsonCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for JSON documents. Values are Python objects that the ``json`` module can serialize."""
 
     @command

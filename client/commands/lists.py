@@ -7,7 +7,7 @@ from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flag_args, flatten_args, options
 from pycluster.client.commands.builders import blocking_request, request
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -24,7 +24,7 @@ def _sort_args(
     return args + flag_args(desc=desc, alpha=alpha)
 
 
-class ListCommands(CommandSet[V]):
+class ListCommands[V: (bytes, str)](CommandSet[V]):
     """List commands and SORT."""
 
     @command

@@ -19,7 +19,6 @@ from pycluster.client.commands.sorted_sets import SortedSetCommands
 from pycluster.client.commands.streams import StreamCommands
 from pycluster.client.commands.strings import StringCommands
 from pycluster.client.forks import defer_forks, preload_for_c_forks
-from pycluster.client.protocol.request import V
 
 if TYPE_CHECKING:
     from pycluster.client.commands.namespaces import (
@@ -34,7 +33,7 @@ if TYPE_CHECKING:
     )
 
 
-class BlockingCommands(
+class BlockingCommands[V: (bytes, str)](
     StringCommands[V],
     GenericCommands[V],
     HashCommands[V],

@@ -1,7 +1,7 @@
 """All methods by kind of client, for type checkers. Made by scripts/generate client-types."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Generic, Literal, overload
+from typing import Any, Literal, overload
 
 from pycluster.client.commands.arguments import Duration, ExpireCondition, OneOrMany, Timestamp
 from pycluster.client.commands.replies import Cast
@@ -12,10 +12,9 @@ from pycluster.client.commands.sorted_sets import Keys
 from pycluster.client.commands.streams import Entry
 from pycluster.client.commands.vector_sets import Attributes, Quantization, Vector
 from pycluster.client.pipelines.queue import Queued
-from pycluster.client.protocol.request import V
 from pycluster.client.protocol.resp import Argument
 
-class _BlockingGenericCommands(Generic[V]):
+class _BlockingGenericCommands[V: (bytes, str)]:
     def delete(self, *keys: Argument) -> int:
         """Delete keys and return the number deleted. Sends one DEL per hash slot."""
     def unlink(self, *keys: Argument) -> int:
@@ -217,7 +216,7 @@ class _BlockingGenericCommands(Generic[V]):
         ``ttl`` is the time to live in milliseconds; 0 means no expiry.
         """
 
-class _AsyncGenericCommands(Generic[V]):
+class _AsyncGenericCommands[V: (bytes, str)]:
     async def delete(self, *keys: Argument) -> int:
         """Delete keys and return the number deleted. Sends one DEL per hash slot."""
     async def unlink(self, *keys: Argument) -> int:
@@ -419,7 +418,7 @@ class _AsyncGenericCommands(Generic[V]):
         ``ttl`` is the time to live in milliseconds; 0 means no expiry.
         """
 
-class _QueuedGenericCommands(Generic[V]):
+class _QueuedGenericCommands[V: (bytes, str)]:
     def delete(self, *keys: Argument) -> Queued[int]:
         """Delete keys and return the number deleted. Sends one DEL per hash slot."""
     def unlink(self, *keys: Argument) -> Queued[int]:
@@ -621,7 +620,7 @@ class _QueuedGenericCommands(Generic[V]):
         ``ttl`` is the time to live in milliseconds; 0 means no expiry.
         """
 
-class _BlockingGeoCommands(Generic[V]):
+class _BlockingGeoCommands[V: (bytes, str)]:
     def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> int:
@@ -717,7 +716,7 @@ class _BlockingGeoCommands(Generic[V]):
     ) -> Any:
         """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
 
-class _AsyncGeoCommands(Generic[V]):
+class _AsyncGeoCommands[V: (bytes, str)]:
     async def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> int:
@@ -813,7 +812,7 @@ class _AsyncGeoCommands(Generic[V]):
     ) -> Any:
         """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
 
-class _QueuedGeoCommands(Generic[V]):
+class _QueuedGeoCommands[V: (bytes, str)]:
     def geoadd(
         self, name: Argument, values: Sequence[Argument], nx: bool = False, xx: bool = False, ch: bool = False
     ) -> Queued[int]:
@@ -909,7 +908,7 @@ class _QueuedGeoCommands(Generic[V]):
     ) -> Queued[Any]:
         """Find the members within ``radius`` of another member. Superseded by :meth:`geosearch`."""
 
-class _BlockingHashCommands(Generic[V]):
+class _BlockingHashCommands[V: (bytes, str)]:
     def hget(self, name: Argument, key: Argument) -> V | None:
         """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
     def hset(
@@ -1071,7 +1070,7 @@ class _BlockingHashCommands(Generic[V]):
         missing.
         """
 
-class _AsyncHashCommands(Generic[V]):
+class _AsyncHashCommands[V: (bytes, str)]:
     async def hget(self, name: Argument, key: Argument) -> V | None:
         """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
     async def hset(
@@ -1233,7 +1232,7 @@ class _AsyncHashCommands(Generic[V]):
         missing.
         """
 
-class _QueuedHashCommands(Generic[V]):
+class _QueuedHashCommands[V: (bytes, str)]:
     def hget(self, name: Argument, key: Argument) -> Queued[V | None]:
         """Return the value of the field ``key`` in the hash ``name``, or None if the field does not exist."""
     def hset(
@@ -1395,7 +1394,7 @@ class _QueuedHashCommands(Generic[V]):
         missing.
         """
 
-class _BlockingListCommands(Generic[V]):
+class _BlockingListCommands[V: (bytes, str)]:
     def lpush(self, name: Argument, *values: Argument) -> int:
         """Push values onto the head of a list, one at a time, and return the list's new length."""
     def rpush(self, name: Argument, *values: Argument) -> int:
@@ -1518,7 +1517,7 @@ class _BlockingListCommands(Generic[V]):
     ) -> list[Any]:
         """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
-class _AsyncListCommands(Generic[V]):
+class _AsyncListCommands[V: (bytes, str)]:
     async def lpush(self, name: Argument, *values: Argument) -> int:
         """Push values onto the head of a list, one at a time, and return the list's new length."""
     async def rpush(self, name: Argument, *values: Argument) -> int:
@@ -1641,7 +1640,7 @@ class _AsyncListCommands(Generic[V]):
     ) -> list[Any]:
         """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
-class _QueuedListCommands(Generic[V]):
+class _QueuedListCommands[V: (bytes, str)]:
     def lpush(self, name: Argument, *values: Argument) -> Queued[int]:
         """Push values onto the head of a list, one at a time, and return the list's new length."""
     def rpush(self, name: Argument, *values: Argument) -> Queued[int]:
@@ -1764,7 +1763,7 @@ class _QueuedListCommands(Generic[V]):
     ) -> Queued[list[Any]]:
         """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
-class _BlockingBloomCommands(Generic[V]):
+class _BlockingBloomCommands[V: (bytes, str)]:
     @overload
     def reserve(
         self,
@@ -1855,7 +1854,7 @@ class _BlockingBloomCommands(Generic[V]):
     @overload
     def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
-class _AsyncBloomCommands(Generic[V]):
+class _AsyncBloomCommands[V: (bytes, str)]:
     @overload
     async def reserve(
         self,
@@ -1946,7 +1945,7 @@ class _AsyncBloomCommands(Generic[V]):
     @overload
     async def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
-class _QueuedBloomCommands(Generic[V]):
+class _QueuedBloomCommands[V: (bytes, str)]:
     @overload
     def reserve(
         self,
@@ -2037,7 +2036,7 @@ class _QueuedBloomCommands(Generic[V]):
     @overload
     def loadchunk(self, key: Argument, iter: int, data: bytes) -> Queued[bool]: ...
 
-class _BlockingCuckooCommands(Generic[V]):
+class _BlockingCuckooCommands[V: (bytes, str)]:
     def reserve(
         self,
         key: Argument,
@@ -2092,7 +2091,7 @@ class _BlockingCuckooCommands(Generic[V]):
     @overload
     def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
-class _AsyncCuckooCommands(Generic[V]):
+class _AsyncCuckooCommands[V: (bytes, str)]:
     async def reserve(
         self,
         key: Argument,
@@ -2147,7 +2146,7 @@ class _AsyncCuckooCommands(Generic[V]):
     @overload
     async def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
-class _QueuedCuckooCommands(Generic[V]):
+class _QueuedCuckooCommands[V: (bytes, str)]:
     def reserve(
         self,
         key: Argument,
@@ -2202,7 +2201,7 @@ class _QueuedCuckooCommands(Generic[V]):
     @overload
     def loadchunk(self, key: Argument, iter: int, data: bytes) -> Queued[bool]: ...
 
-class _BlockingJsonCommands(Generic[V]):
+class _BlockingJsonCommands[V: (bytes, str)]:
     def set(self, name: Argument, path: str, obj: Any, nx: bool = False, xx: bool = False) -> bool:
         """Set the value at ``path``, and return whether it was set. A new key requires the root path.
 
@@ -2262,7 +2261,7 @@ class _BlockingJsonCommands(Generic[V]):
     def objlen(self, name: Argument, path: str = ".") -> Any:
         """Return the number of members of the object at ``path``."""
 
-class _AsyncJsonCommands(Generic[V]):
+class _AsyncJsonCommands[V: (bytes, str)]:
     async def set(self, name: Argument, path: str, obj: Any, nx: bool = False, xx: bool = False) -> bool:
         """Set the value at ``path``, and return whether it was set. A new key requires the root path.
 
@@ -2322,7 +2321,7 @@ class _AsyncJsonCommands(Generic[V]):
     async def objlen(self, name: Argument, path: str = ".") -> Any:
         """Return the number of members of the object at ``path``."""
 
-class _QueuedJsonCommands(Generic[V]):
+class _QueuedJsonCommands[V: (bytes, str)]:
     def set(self, name: Argument, path: str, obj: Any, nx: bool = False, xx: bool = False) -> Queued[bool]:
         """Set the value at ``path``, and return whether it was set. A new key requires the root path.
 
@@ -2382,7 +2381,7 @@ class _QueuedJsonCommands(Generic[V]):
     def objlen(self, name: Argument, path: str = ".") -> Queued[Any]:
         """Return the number of members of the object at ``path``."""
 
-class _BlockingSearchCommands(Generic[V]):
+class _BlockingSearchCommands[V: (bytes, str)]:
     def create_index(
         self,
         fields: SchemaField | Iterable[SchemaField],
@@ -2524,7 +2523,7 @@ class _BlockingSearchCommands(Generic[V]):
     def aliasdel(self, alias: str) -> bool:
         """Delete an alias and return True."""
 
-class _AsyncSearchCommands(Generic[V]):
+class _AsyncSearchCommands[V: (bytes, str)]:
     async def create_index(
         self,
         fields: SchemaField | Iterable[SchemaField],
@@ -2666,7 +2665,7 @@ class _AsyncSearchCommands(Generic[V]):
     async def aliasdel(self, alias: str) -> bool:
         """Delete an alias and return True."""
 
-class _QueuedSearchCommands(Generic[V]):
+class _QueuedSearchCommands[V: (bytes, str)]:
     def create_index(
         self,
         fields: SchemaField | Iterable[SchemaField],
@@ -2808,7 +2807,7 @@ class _QueuedSearchCommands(Generic[V]):
     def aliasdel(self, alias: str) -> Queued[bool]:
         """Delete an alias and return True."""
 
-class _BlockingCountMinCommands(Generic[V]):
+class _BlockingCountMinCommands[V: (bytes, str)]:
     def initbydim(self, key: Argument, width: int, depth: int) -> bool:
         """Create a sketch with ``depth`` rows of ``width`` counters, and return True."""
     def initbyprob(self, key: Argument, error: float, probability: float) -> bool:
@@ -2835,7 +2834,7 @@ class _BlockingCountMinCommands(Generic[V]):
     def info(self, key: Argument) -> dict[str, Any]:
         """Return the sketch's ``width``, ``depth`` and total ``count``."""
 
-class _AsyncCountMinCommands(Generic[V]):
+class _AsyncCountMinCommands[V: (bytes, str)]:
     async def initbydim(self, key: Argument, width: int, depth: int) -> bool:
         """Create a sketch with ``depth`` rows of ``width`` counters, and return True."""
     async def initbyprob(self, key: Argument, error: float, probability: float) -> bool:
@@ -2862,7 +2861,7 @@ class _AsyncCountMinCommands(Generic[V]):
     async def info(self, key: Argument) -> dict[str, Any]:
         """Return the sketch's ``width``, ``depth`` and total ``count``."""
 
-class _QueuedCountMinCommands(Generic[V]):
+class _QueuedCountMinCommands[V: (bytes, str)]:
     def initbydim(self, key: Argument, width: int, depth: int) -> Queued[bool]:
         """Create a sketch with ``depth`` rows of ``width`` counters, and return True."""
     def initbyprob(self, key: Argument, error: float, probability: float) -> Queued[bool]:
@@ -2889,7 +2888,7 @@ class _QueuedCountMinCommands(Generic[V]):
     def info(self, key: Argument) -> Queued[dict[str, Any]]:
         """Return the sketch's ``width``, ``depth`` and total ``count``."""
 
-class _BlockingTopKCommands(Generic[V]):
+class _BlockingTopKCommands[V: (bytes, str)]:
     def reserve(self, key: Argument, k: int, width: int = 8, depth: int = 7, decay: float = 0.9) -> bool:
         """Create a sketch for the ``k`` most frequent items, and return True."""
     def add(self, key: Argument, *items: Argument) -> ExpelledItems[V]:
@@ -2905,7 +2904,7 @@ class _BlockingTopKCommands(Generic[V]):
     def info(self, key: Argument) -> dict[str, Any]:
         """Return the sketch's ``k``, ``width``, ``depth`` and ``decay``."""
 
-class _AsyncTopKCommands(Generic[V]):
+class _AsyncTopKCommands[V: (bytes, str)]:
     async def reserve(
         self, key: Argument, k: int, width: int = 8, depth: int = 7, decay: float = 0.9
     ) -> bool:
@@ -2923,7 +2922,7 @@ class _AsyncTopKCommands(Generic[V]):
     async def info(self, key: Argument) -> dict[str, Any]:
         """Return the sketch's ``k``, ``width``, ``depth`` and ``decay``."""
 
-class _QueuedTopKCommands(Generic[V]):
+class _QueuedTopKCommands[V: (bytes, str)]:
     def reserve(
         self, key: Argument, k: int, width: int = 8, depth: int = 7, decay: float = 0.9
     ) -> Queued[bool]:
@@ -2941,7 +2940,7 @@ class _QueuedTopKCommands(Generic[V]):
     def info(self, key: Argument) -> Queued[dict[str, Any]]:
         """Return the sketch's ``k``, ``width``, ``depth`` and ``decay``."""
 
-class _BlockingTDigestCommands(Generic[V]):
+class _BlockingTDigestCommands[V: (bytes, str)]:
     def create(self, key: Argument, compression: int = 100) -> bool:
         """Create a digest, and return True. A higher ``compression`` trades memory for accuracy."""
     def reset(self, key: Argument) -> bool:
@@ -2981,7 +2980,7 @@ class _BlockingTDigestCommands(Generic[V]):
     def info(self, key: Argument) -> dict[str, Any]:
         """Return the digest's parameters and stats, by the server's field names."""
 
-class _AsyncTDigestCommands(Generic[V]):
+class _AsyncTDigestCommands[V: (bytes, str)]:
     async def create(self, key: Argument, compression: int = 100) -> bool:
         """Create a digest, and return True. A higher ``compression`` trades memory for accuracy."""
     async def reset(self, key: Argument) -> bool:
@@ -3021,7 +3020,7 @@ class _AsyncTDigestCommands(Generic[V]):
     async def info(self, key: Argument) -> dict[str, Any]:
         """Return the digest's parameters and stats, by the server's field names."""
 
-class _QueuedTDigestCommands(Generic[V]):
+class _QueuedTDigestCommands[V: (bytes, str)]:
     def create(self, key: Argument, compression: int = 100) -> Queued[bool]:
         """Create a digest, and return True. A higher ``compression`` trades memory for accuracy."""
     def reset(self, key: Argument) -> Queued[bool]:
@@ -3061,7 +3060,7 @@ class _QueuedTDigestCommands(Generic[V]):
     def info(self, key: Argument) -> Queued[dict[str, Any]]:
         """Return the digest's parameters and stats, by the server's field names."""
 
-class _BlockingVectorSetCommands(Generic[V]):
+class _BlockingVectorSetCommands[V: (bytes, str)]:
     def vadd(
         self,
         key: Argument,
@@ -3128,7 +3127,7 @@ class _BlockingVectorSetCommands(Generic[V]):
     def vinfo(self, key: Argument) -> dict[str, Any] | None:
         """Return the set's parameters and stats by the server's field names, or None if it does not exist."""
 
-class _AsyncVectorSetCommands(Generic[V]):
+class _AsyncVectorSetCommands[V: (bytes, str)]:
     async def vadd(
         self,
         key: Argument,
@@ -3197,7 +3196,7 @@ class _AsyncVectorSetCommands(Generic[V]):
     async def vinfo(self, key: Argument) -> dict[str, Any] | None:
         """Return the set's parameters and stats by the server's field names, or None if it does not exist."""
 
-class _QueuedVectorSetCommands(Generic[V]):
+class _QueuedVectorSetCommands[V: (bytes, str)]:
     def vadd(
         self,
         key: Argument,
@@ -3268,7 +3267,7 @@ class _QueuedVectorSetCommands(Generic[V]):
     def vinfo(self, key: Argument) -> Queued[dict[str, Any] | None]:
         """Return the set's parameters and stats by the server's field names, or None if it does not exist."""
 
-class _BlockingScriptCommands(Generic[V]):
+class _BlockingScriptCommands[V: (bytes, str)]:
     def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
         """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
@@ -3312,7 +3311,7 @@ class _BlockingScriptCommands(Generic[V]):
     def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
         """Call a read-only function and return its result. Replicas can serve this variant."""
 
-class _AsyncScriptCommands(Generic[V]):
+class _AsyncScriptCommands[V: (bytes, str)]:
     async def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
         """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
@@ -3356,7 +3355,7 @@ class _AsyncScriptCommands(Generic[V]):
     async def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Any:
         """Call a read-only function and return its result. Replicas can serve this variant."""
 
-class _QueuedScriptCommands(Generic[V]):
+class _QueuedScriptCommands[V: (bytes, str)]:
     def eval(self, script: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
         """Run a Lua script and return its result: ``eval("return redis.call('GET', KEYS[1])", 1, "key")``.
 
@@ -3400,7 +3399,7 @@ class _QueuedScriptCommands(Generic[V]):
     def fcall_ro(self, function: str | bytes, numkeys: int, *keys_and_args: Argument) -> Queued[Any]:
         """Call a read-only function and return its result. Replicas can serve this variant."""
 
-class _BlockingServerCommands(Generic[V]):
+class _BlockingServerCommands[V: (bytes, str)]:
     def ping(self) -> bool:
         """Ping all primaries and return True if every one replies PONG."""
     def dbsize(self) -> int:
@@ -3445,7 +3444,7 @@ class _BlockingServerCommands(Generic[V]):
     def pubsub_numpat(self) -> int:
         """Return the number of subscribed patterns, summed over all nodes."""
 
-class _AsyncServerCommands(Generic[V]):
+class _AsyncServerCommands[V: (bytes, str)]:
     async def ping(self) -> bool:
         """Ping all primaries and return True if every one replies PONG."""
     async def dbsize(self) -> int:
@@ -3490,7 +3489,7 @@ class _AsyncServerCommands(Generic[V]):
     async def pubsub_numpat(self) -> int:
         """Return the number of subscribed patterns, summed over all nodes."""
 
-class _QueuedServerCommands(Generic[V]):
+class _QueuedServerCommands[V: (bytes, str)]:
     def ping(self) -> Queued[bool]:
         """Ping all primaries and return True if every one replies PONG."""
     def dbsize(self) -> Queued[int]:
@@ -3535,7 +3534,7 @@ class _QueuedServerCommands(Generic[V]):
     def pubsub_numpat(self) -> Queued[int]:
         """Return the number of subscribed patterns, summed over all nodes."""
 
-class _BlockingSetCommands(Generic[V]):
+class _BlockingSetCommands[V: (bytes, str)]:
     def sadd(self, name: Argument, *values: Argument) -> int:
         """Add members to a set and return the number that were not already present."""
     def srem(self, name: Argument, *values: Argument) -> int:
@@ -3578,7 +3577,7 @@ class _BlockingSetCommands(Generic[V]):
     ) -> tuple[int, list[Any]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
 
-class _AsyncSetCommands(Generic[V]):
+class _AsyncSetCommands[V: (bytes, str)]:
     async def sadd(self, name: Argument, *values: Argument) -> int:
         """Add members to a set and return the number that were not already present."""
     async def srem(self, name: Argument, *values: Argument) -> int:
@@ -3621,7 +3620,7 @@ class _AsyncSetCommands(Generic[V]):
     ) -> tuple[int, list[Any]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
 
-class _QueuedSetCommands(Generic[V]):
+class _QueuedSetCommands[V: (bytes, str)]:
     def sadd(self, name: Argument, *values: Argument) -> Queued[int]:
         """Add members to a set and return the number that were not already present."""
     def srem(self, name: Argument, *values: Argument) -> Queued[int]:
@@ -3664,7 +3663,7 @@ class _QueuedSetCommands(Generic[V]):
     ) -> Queued[tuple[int, list[Any]]]:
         """Scan one page of a set. Returns the next cursor (0 when done) and a list of members."""
 
-class _BlockingSortedSetCommands(Generic[V]):
+class _BlockingSortedSetCommands[V: (bytes, str)]:
     def zadd(
         self,
         name: Argument,
@@ -3867,7 +3866,7 @@ class _BlockingSortedSetCommands(Generic[V]):
         pairs.
         """
 
-class _AsyncSortedSetCommands(Generic[V]):
+class _AsyncSortedSetCommands[V: (bytes, str)]:
     async def zadd(
         self,
         name: Argument,
@@ -4070,7 +4069,7 @@ class _AsyncSortedSetCommands(Generic[V]):
         pairs.
         """
 
-class _QueuedSortedSetCommands(Generic[V]):
+class _QueuedSortedSetCommands[V: (bytes, str)]:
     def zadd(
         self,
         name: Argument,
@@ -4273,7 +4272,7 @@ class _QueuedSortedSetCommands(Generic[V]):
         pairs.
         """
 
-class _BlockingStreamCommands(Generic[V]):
+class _BlockingStreamCommands[V: (bytes, str)]:
     def xadd(
         self,
         name: Argument,
@@ -4425,7 +4424,7 @@ class _BlockingStreamCommands(Generic[V]):
     def xinfo_consumers(self, name: Argument, groupname: Argument) -> list[dict[str, Any]]:
         """Return information about each consumer in a group."""
 
-class _AsyncStreamCommands(Generic[V]):
+class _AsyncStreamCommands[V: (bytes, str)]:
     async def xadd(
         self,
         name: Argument,
@@ -4577,7 +4576,7 @@ class _AsyncStreamCommands(Generic[V]):
     async def xinfo_consumers(self, name: Argument, groupname: Argument) -> list[dict[str, Any]]:
         """Return information about each consumer in a group."""
 
-class _QueuedStreamCommands(Generic[V]):
+class _QueuedStreamCommands[V: (bytes, str)]:
     def xadd(
         self,
         name: Argument,
@@ -4731,7 +4730,7 @@ class _QueuedStreamCommands(Generic[V]):
     def xinfo_consumers(self, name: Argument, groupname: Argument) -> Queued[list[dict[str, Any]]]:
         """Return information about each consumer in a group."""
 
-class _BlockingStringCommands(Generic[V]):
+class _BlockingStringCommands[V: (bytes, str)]:
     @overload
     def get(self, key: Argument) -> V | None:
         """Return the value of a key, or None if the key does not exist."""
@@ -5073,7 +5072,7 @@ class _BlockingStringCommands(Generic[V]):
     def pfmerge(self, dest: Argument, *sources: Argument) -> bool:
         """Merge the source HyperLogLogs into ``dest`` and return True."""
 
-class _AsyncStringCommands(Generic[V]):
+class _AsyncStringCommands[V: (bytes, str)]:
     @overload
     async def get(self, key: Argument) -> V | None:
         """Return the value of a key, or None if the key does not exist."""
@@ -5415,7 +5414,7 @@ class _AsyncStringCommands(Generic[V]):
     async def pfmerge(self, dest: Argument, *sources: Argument) -> bool:
         """Merge the source HyperLogLogs into ``dest`` and return True."""
 
-class _QueuedStringCommands(Generic[V]):
+class _QueuedStringCommands[V: (bytes, str)]:
     @overload
     def get(self, key: Argument) -> Queued[V | None]:
         """Return the value of a key, or None if the key does not exist."""
@@ -5759,7 +5758,7 @@ class _QueuedStringCommands(Generic[V]):
     def pfmerge(self, dest: Argument, *sources: Argument) -> Queued[bool]:
         """Merge the source HyperLogLogs into ``dest`` and return True."""
 
-class BlockingCommands(
+class BlockingCommands[V: (bytes, str)](
     _BlockingGenericCommands[V],
     _BlockingGeoCommands[V],
     _BlockingHashCommands[V],
@@ -5770,7 +5769,6 @@ class BlockingCommands(
     _BlockingSortedSetCommands[V],
     _BlockingStreamCommands[V],
     _BlockingStringCommands[V],
-    Generic[V],
 ):
     scripts: dict[str, Argument]
     def json(self) -> _BlockingJsonCommands[V]:
@@ -5790,7 +5788,7 @@ class BlockingCommands(
     def vset(self) -> _BlockingVectorSetCommands[V]:
         """Return the vector set commands: ``client.vset().vsim(key, vector)``."""
 
-class AsyncCommands(
+class AsyncCommands[V: (bytes, str)](
     _AsyncGenericCommands[V],
     _AsyncGeoCommands[V],
     _AsyncHashCommands[V],
@@ -5801,7 +5799,6 @@ class AsyncCommands(
     _AsyncSortedSetCommands[V],
     _AsyncStreamCommands[V],
     _AsyncStringCommands[V],
-    Generic[V],
 ):
     scripts: dict[str, Argument]
     def json(self) -> _AsyncJsonCommands[V]:
@@ -5821,7 +5818,7 @@ class AsyncCommands(
     def vset(self) -> _AsyncVectorSetCommands[V]:
         """Return the vector set commands: ``client.vset().vsim(key, vector)``."""
 
-class QueuedCommands(
+class QueuedCommands[V: (bytes, str)](
     _QueuedGenericCommands[V],
     _QueuedGeoCommands[V],
     _QueuedHashCommands[V],
@@ -5832,7 +5829,6 @@ class QueuedCommands(
     _QueuedSortedSetCommands[V],
     _QueuedStreamCommands[V],
     _QueuedStringCommands[V],
-    Generic[V],
 ):
     scripts: dict[str, Argument]
     def json(self) -> _QueuedJsonCommands[V]:

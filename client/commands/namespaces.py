@@ -7,7 +7,7 @@ from pycluster.client.commands.json_documents import JsonCommands
 from pycluster.client.commands.search import SearchCommands
 from pycluster.client.commands.sketches import CountMinCommands, TDigestCommands, TopKCommands
 from pycluster.client.commands.vector_sets import VectorSetCommands
-from pycluster.client.protocol.request import Operation, OperationRunner, V
+from pycluster.client.protocol.request import Operation, OperationRunner
 
 
 class _Namespace(OperationRunner):
@@ -18,11 +18,11 @@ class _Namespace(OperationRunner):
         return self._runner.run(operation)
 
 
-class JsonNamespace(JsonCommands[V], _Namespace):
+class JsonNamespace[V: (bytes, str)](JsonCommands[V], _Namespace):
     """The JSON commands of a client or pipeline."""
 
 
-class SearchNamespace(SearchCommands[V], _Namespace):
+class SearchNamespace[V: (bytes, str)](SearchCommands[V], _Namespace):
     """The search commands of a client or pipeline, for one index."""
 
     def __init__(self, runner: Any, index_name: str) -> None:
@@ -30,25 +30,25 @@ class SearchNamespace(SearchCommands[V], _Namespace):
         self.index_name = index_name
 
 
-class BloomNamespace(BloomCommands[V], _Namespace):
+class BloomNamespace[V: (bytes, str)](BloomCommands[V], _Namespace):
     """The Bloom filter commands of a client or pipeline."""
 
 
-class CuckooNamespace(CuckooCommands[V], _Namespace):
+class CuckooNamespace[V: (bytes, str)](CuckooCommands[V], _Namespace):
     """The cuckoo filter commands of a client or pipeline."""
 
 
-class CountMinNamespace(CountMinCommands[V], _Namespace):
+class CountMinNamespace[V: (bytes, str)](CountMinCommands[V], _Namespace):
     """The count-min sketch commands of a client or pipeline."""
 
 
-class TopKNamespace(TopKCommands[V], _Namespace):
+class TopKNamespace[V: (bytes, str)](TopKCommands[V], _Namespace):
     """The top-k commands of a client or pipeline."""
 
 
-class TDigestNamespace(TDigestCommands[V], _Namespace):
+class TDigestNamespace[V: (bytes, str)](TDigestCommands[V], _Namespace):
     """The t-digest commands of a client or pipeline."""
 
 
-class VectorSetNamespace(VectorSetCommands[V], _Namespace):
+class VectorSetNamespace[V: (bytes, str)](VectorSetCommands[V], _Namespace):
     """The vector set commands of a client or pipeline."""

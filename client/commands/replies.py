@@ -5,12 +5,12 @@ matches the result that redis-py returns.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from pycluster.client.errors import raise_first_error
 from pycluster.client.protocol import accelerator
 
-Cast: TypeAlias = Callable[[Any], Any]
+type Cast = Callable[[Any], Any]
 """Converts a score to the caller's type: either ``float``, or a function that takes the score as text."""
 
 

@@ -8,7 +8,7 @@ from pycluster.client.commands.arguments import CommandArgs, options
 from pycluster.client.commands.builders import request
 from pycluster.client.forks import defer_forks
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
+from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument, encode
 
 CACHED_SCRIPTS_MAX: Final = 1_000
@@ -36,7 +36,7 @@ def _evalsha_request(
     return built
 
 
-class ScriptCommands(CommandSet[V]):
+class ScriptCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for Lua scripts and function libraries."""
 
     @command

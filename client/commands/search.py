@@ -22,12 +22,12 @@ from pycluster.client.commands.builders import request
 from pycluster.client.commands.search_results import AggregateResult, SearchResult
 from pycluster.client.commands.search_schema import SchemaField
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.protocol.search_routing import route_by_name
 
 
-class SearchCommands(CommandSet[V]):
+class SearchCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for one search index."""
 
     index_name: str

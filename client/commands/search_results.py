@@ -1,16 +1,15 @@
 """The results of search commands, and their decoders for RESP2 and RESP3."""
 
 from collections.abc import Iterator
-from typing import Any, Generic
+from typing import Any
 
 import attrs
 
 from pycluster.client.commands.replies import as_nested_strs, as_str, as_str_dict
-from pycluster.client.protocol.request import V
 
 
 @attrs.frozen
-class Document(Generic[V]):
+class Document[V: (bytes, str)]:
     """One match of a search. A field can also be read as ``document.title`` or ``document["title"]``.
 
     Attributes:
@@ -40,7 +39,7 @@ class Document(Generic[V]):
 
 
 @attrs.frozen
-class SearchResult(Generic[V]):
+class SearchResult[V: (bytes, str)]:
     """The result of a search.
 
     Attributes:

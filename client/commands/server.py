@@ -6,7 +6,7 @@ from typing import Any
 from pycluster.client.commands import info, replies
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, Access
-from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, V, command
+from pycluster.client.protocol.request import BroadcastRequest, CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -22,7 +22,7 @@ def _concatenate(node_replies: Sequence[Any]) -> list[Any]:
     return [item for reply in node_replies for item in reply]
 
 
-class ServerCommands(CommandSet[V]):
+class ServerCommands[V: (bytes, str)](CommandSet[V]):
     """Commands that apply to the entire cluster."""
 
     @command

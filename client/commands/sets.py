@@ -6,11 +6,11 @@ from typing import Any
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flatten_args, options
 from pycluster.client.commands.builders import request, scan_request
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 
-class SetCommands(CommandSet[V]):
+class SetCommands[V: (bytes, str)](CommandSet[V]):
     """Commands on sets, which are unordered collections of unique members."""
 
     @command

@@ -1,22 +1,22 @@
 """Count-min sketch, top-k and t-digest commands, which ``cms()``, ``topk()`` and ``tdigest()`` provide."""
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, OneOrMany, flag_args, flatten_args, options
 from pycluster.client.commands.builders import request
-from pycluster.client.protocol.request import CommandSet, Request, V, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument
 
 # `TopKCommands` has a method named `list`, which hides the built-in type in its annotations.
-ExpelledItems: TypeAlias = list[V | None]
-Flags: TypeAlias = list[bool]
-Counts: TypeAlias = list[int]
-TopItems: TypeAlias = list[Any]
+type ExpelledItems[V: (bytes, str)] = list[V | None]
+type Flags = list[bool]
+type Counts = list[int]
+type TopItems = list[Any]
 
 
-class CountMinCommands(CommandSet[V]):
+class CountMinCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for count-min sketches, whose estimates are never below the true counts."""
 
     @command
@@ -62,7 +62,7 @@ class CountMinCommands(CommandSet[V]):
         return request("CMS.INFO", key, decode=replies.as_str_dict)
 
 
-class TopKCommands(CommandSet[V]):
+class TopKCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for top-k sketches, which track the most frequent items."""
 
     @command
@@ -104,7 +104,7 @@ class TopKCommands(CommandSet[V]):
         return request("TOPK.INFO", key, decode=_top_k_info)
 
 
-class TDigestCommands(CommandSet[V]):
+class TDigestCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for t-digests, which estimate quantiles. Estimates from an empty digest are NaN."""
 
     @command

@@ -15,7 +15,7 @@ from pycluster.client.commands.arguments import (
 from pycluster.client.commands.builders import blocking_request, request, scan_request
 from pycluster.client.commands.replies import Cast
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 Keys = Sequence[Argument] | Mapping[Any, float]
@@ -46,7 +46,7 @@ def _min_or_max(min: bool, max: bool) -> str:
     return "MIN" if min else "MAX"
 
 
-class SortedSetCommands(CommandSet[V]):
+class SortedSetCommands[V: (bytes, str)](CommandSet[V]):
     """Commands on sorted sets, whose members are ordered by score."""
 
     @command

@@ -14,7 +14,7 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.builders import blocking_request, request
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 Entry = tuple[Any, dict[Any, Any] | None]
@@ -44,7 +44,7 @@ def _read_request(
     return blocking_request(*args, decode=replies.as_streams)
 
 
-class StreamCommands(CommandSet[V]):
+class StreamCommands[V: (bytes, str)](CommandSet[V]):
     """Commands on streams and consumer groups."""
 
     @command

@@ -20,11 +20,11 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, V, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command, keyword_aliases
 from pycluster.client.protocol.resp import Argument
 
 
-class StringCommands(CommandSet[V]):
+class StringCommands[V: (bytes, str)](CommandSet[V]):
     """Commands on string values, including counters and conditional writes."""
 
     @command

@@ -4,25 +4,25 @@ import enum
 import functools
 import json
 from collections.abc import Iterable, Mapping
-from typing import Any, Literal, NoReturn, TypeAlias
+from typing import Any, Literal, NoReturn
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, flag_args, options
 from pycluster.client.commands.builders import request
 from pycluster.client.commands.search_schema import pack_vector
 from pycluster.client.errors import UsageError
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
-Vector: TypeAlias = bytes | Iterable[float]
+type Vector = bytes | Iterable[float]
 """The components of a vector, or their encoding as little-endian 32-bit floats."""
-Attributes: TypeAlias = Mapping[str, Any] | str
+type Attributes = Mapping[str, Any] | str
 """A JSON object, or its text."""
-Quantization: TypeAlias = Literal["NOQUANT", "Q8", "BIN"] | enum.Enum
+type Quantization = Literal["NOQUANT", "Q8", "BIN"] | enum.Enum
 """The name of a quantization, or a member of redis-py's ``QuantizationOptions``."""
 
 
-class VectorSetCommands(CommandSet[V]):
+class VectorSetCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for vector sets, which find the elements with the most similar vectors."""
 
     @command

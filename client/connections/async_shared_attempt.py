@@ -1,7 +1,6 @@
 """Lets one task open a connection, or fetch the slot table, on behalf of all tasks that need it."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import anyio
 
@@ -9,8 +8,6 @@ from pycluster.client.address import Address
 from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.errors import ClusterError, DeadlineExceededError
 from pycluster.runtime.clock import monotonic_ms
-
-R = TypeVar("R")
 
 
 class _Attempt:
@@ -45,7 +42,7 @@ class SharedAttempt:
         """Whether a task is making an attempt."""
         return self._attempt is not None and not self._attempt.done.is_set()
 
-    async def run(self, work: Callable[[], Awaitable[R]], timer: CallTimer) -> R | None:
+    async def run[R](self, work: Callable[[], Awaitable[R]], timer: CallTimer) -> R | None:
         """Return the result of ``work``, which ``timer`` limits, or None after another task's attempt.
 
         The other task may have been cancelled, so the caller checks for the result and repeats the call.
@@ -63,7 +60,7 @@ class SharedAttempt:
         finally:
             attempt.done.set()  # a signal handler's exception can skip the cleanup in `_lead`
 
-    async def _lead(self, attempt: _Attempt, work: Callable[[], Awaitable[R]]) -> R:
+    async def _lead[R](self, attempt: _Attempt, work: Callable[[], Awaitable[R]]) -> R:
         try:
             self._attempt = attempt
             return await work()

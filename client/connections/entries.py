@@ -12,14 +12,12 @@ import sys
 import weakref
 from collections import deque
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pycluster.client.connections.channel import Channel
 
-C = TypeVar("C", bound=Channel)
 
-
-class PoolEntry(Generic[C]):
+class PoolEntry[C: Channel]:
     """A pool entry that can hold one connection.
 
     Attributes:
@@ -53,7 +51,7 @@ class PoolEntry(Generic[C]):
             pool.replace_leaked_entry()
 
 
-class PoolEntries(Generic[C]):
+class PoolEntries[C: Channel]:
     """A thread-safe LIFO stack of pool entries.
 
     Args:

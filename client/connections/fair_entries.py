@@ -7,9 +7,10 @@ point. A waiter creates its wakeup when it starts to wait, so gevent may patch `
 import contextlib
 from collections import deque
 from collections.abc import Callable
-from typing import Final, Generic
+from typing import Final
 
-from pycluster.client.connections.entries import C, PoolEntries, PoolEntry
+from pycluster.client.connections.channel import Channel
+from pycluster.client.connections.entries import PoolEntries, PoolEntry
 from pycluster.client.connections.wakeup import Wakeup
 from pycluster.runtime import clock
 
@@ -17,7 +18,7 @@ RECHECK_MS: Final = 200
 """How often a waiter checks whether it should give up, or an exception has interrupted a handoff."""
 
 
-class _Waiter(Generic[C]):
+class _Waiter[C: Channel]:
     """A waiting thread. Two threads may serve it at once, so it can receive more than one entry."""
 
     __slots__ = ("is_queued", "received", "wakeup")
@@ -28,7 +29,7 @@ class _Waiter(Generic[C]):
         self.wakeup = Wakeup()
 
 
-class FairEntries(PoolEntries[C]):
+class FairEntries[C: Channel](PoolEntries[C]):
     """Entries that are handed directly to the longest waiter, so that no later caller can take them first.
 
     Attributes:

@@ -1,7 +1,7 @@
 """The connection handshake: protocol negotiation, authentication and client name."""
 
 from collections.abc import Generator
-from typing import Any, TypeAlias
+from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.errors import AuthenticationError, ConnectionFailedError, LoadingError, ResponseError
@@ -10,7 +10,7 @@ from pycluster.client.protocol.tokens import CONSISTENCY_QUERY, SUPPORT_QUERY
 from pycluster.client.unix_sockets import DISCOVERY_COMMAND
 from pycluster.runtime.member_login import INTERNAL_USER, new_login
 
-HandshakeSteps: TypeAlias = Generator[list[tuple[str | int, ...]], list[Any], int]
+type HandshakeSteps = Generator[list[tuple[str | int, ...]], list[Any], int]
 """A generator that yields batches of commands, receives their replies, and returns the protocol version."""
 
 LIBRARY_NAME = "pycluster"

@@ -4,7 +4,7 @@ import contextlib
 import functools
 import operator
 from collections.abc import Callable, Collection
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
@@ -22,7 +22,7 @@ from pycluster.client.protocol.tokens import is_unknown_to_server
 from pycluster.client.time_limit import LONG_WAIT_MS, TimeLimit
 from pycluster.runtime import clock
 
-Progress: TypeAlias = tuple[ConnectionPool, Borrowed, bytes, list[Any], bytes | OSError | None]
+type Progress = tuple[ConnectionPool, Borrowed, bytes, list[Any], bytes | OSError | None]
 """A round trip that the accelerator has started: the pool and its entry, the unsent bytes, the replies so
 far, and any unparsed bytes or socket error.
 """

@@ -5,7 +5,7 @@ accelerator therefore has native versions of the three ``send`` methods, which d
 """
 
 from collections.abc import Collection, Container, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
@@ -23,11 +23,11 @@ from pycluster.client.routing.router import Router
 from pycluster.client.routing.small_chunks import plan_small_chunk
 from pycluster.client.time_limit import TimeLimit
 
-Budget: TypeAlias = tuple[int, int | None]
+type Budget = tuple[int, int | None]
 """The ``timeout_ms`` and ``retries_max`` of ``Executor.call``, which cost less than a ``TimeLimit``."""
-ChunkOutcome: TypeAlias = list[Any] | tuple[FanOut, TokenSession | None, list[NodeAttempt]]
+type ChunkOutcome = list[Any] | tuple[FanOut, TokenSession | None, list[NodeAttempt]]
 """The results, or else the commands, their token session, which the caller releases, and any failures."""
-Started: TypeAlias = Sequence[tuple[list[int], Progress]]
+type Started = Sequence[tuple[list[int], Progress]]
 """The round trips that the accelerator has left unfinished, with the positions of their commands."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable
 from functools import partial
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from pycluster.client.commands.arguments import split_command_name
 from pycluster.client.commands.methods import QueuedCommands
@@ -13,15 +13,13 @@ from pycluster.client.pipelines.pending import PendingBatch, PendingFanOut
 from pycluster.client.pipelines.queue import COMPLETED_AWAITABLE, CommandQueue, Queued
 from pycluster.client.pipelines.stages import check_time_to_block, split_into_stages
 from pycluster.client.protocol.command_table import Access
-from pycluster.client.protocol.request import Operation, OperationRunner, Request, V
+from pycluster.client.protocol.request import Operation, OperationRunner, Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.batch import Batch
 from pycluster.runtime import clock
 
-R = TypeVar("R")
 
-
-class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
+class AsyncPipeline[V: (bytes, str)](QueuedCommands[V], OperationRunner):
     """A queue of commands that are sent to all their nodes at once. Use it from one task only.
 
     A pipeline saves round trips but is not atomic: other clients' commands may be interleaved. Commands for
@@ -38,7 +36,7 @@ class AsyncPipeline(QueuedCommands[V], OperationRunner, Generic[V]):
         self.scripts = executor.router.scripts
         self._unresolved: list[tuple[int, tuple[Argument, ...]]] = []
 
-    def run(self, operation: Operation[R]) -> Queued[R]:
+    def run[R](self, operation: Operation[R]) -> Queued[R]:
         """Queue an operation. Raises PipelineFullError."""
         queue = self._open_queue() if self._queue is None else self._queue
         add = queue.add  # CPython optimises this lookup of a slot, but not one inside a method call

@@ -1,7 +1,7 @@
 """Transactions for the async client."""
 
 from collections.abc import Awaitable
-from typing import Any, Generic, Self
+from typing import Any, Self
 
 import anyio
 
@@ -17,11 +17,11 @@ from pycluster.client.errors import (
 from pycluster.client.executors.async_executor import AsyncExecutor
 from pycluster.client.pipelines.queue import COMPLETED_AWAITABLE
 from pycluster.client.pipelines.transaction_steps import Exchange, RefreshSlots, Step, Steps, TransactionSteps
-from pycluster.client.protocol.request import Part, V
+from pycluster.client.protocol.request import Part
 from pycluster.client.protocol.tokens import is_unknown_to_server
 
 
-class AsyncTransaction(AsyncCommands[V], TransactionSteps, Generic[V]):
+class AsyncTransaction[V: (bytes, str)](AsyncCommands[V], TransactionSteps):
     """A MULTI/EXEC transaction on the keys of a single slot. Use it from one task only.
 
     It works like a redis-py pipeline with ``transaction=True``: commands are queued until :meth:`execute`.

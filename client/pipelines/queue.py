@@ -1,7 +1,7 @@
 """The command queue of a pipeline or transaction, and the merging of replies into results."""
 
 from collections.abc import Awaitable, Generator, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pycluster.client.errors import (
     PipelineError,
@@ -15,8 +15,6 @@ from pycluster.client.protocol.blocking_commands import FOREVER_MS
 from pycluster.client.protocol.request import Operation, Part, Request
 from pycluster.client.protocol.resp import UNANSWERED
 from pycluster.client.routing.acknowledgement import route_wait_in_pipeline
-
-R = TypeVar("R")
 
 
 class _CompletedAwaitable:
@@ -56,7 +54,7 @@ class CommandQueue:
         """The commands. The fast path avoids this property, which may have to construct them."""
         return self._commands.operations
 
-    def add_raw(self, request: Request[R]) -> Queued[R]:
+    def add_raw[R](self, request: Request[R]) -> Queued[R]:
         """Queue a command that was given as raw args. Raises PipelineFullError."""
         return self.add(route_wait_in_pipeline(request, self.operations) if request.block_ms else request)
 
@@ -97,7 +95,7 @@ class CommandQueue:
         return results
 
 
-def merge_replies(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
+def merge_replies[R](operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
     """Merge an operation's replies into its result, or return an error if any part has failed.
 
     An error that reports an unknown outcome takes precedence, because the caller must not assume that the
@@ -113,7 +111,9 @@ def merge_replies(operation: Operation[R], parts: Sequence[Part], replies: Seque
     return merge_or_error(operation, parts, replies)
 
 
-def merge_or_error(operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]) -> R | Exception:
+def merge_or_error[R](
+    operation: Operation[R], parts: Sequence[Part], replies: Sequence[Any]
+) -> R | Exception:
     """Merge replies that contain no errors. Return the exception if they cannot be decoded."""
     try:
         return operation.merge(parts, replies)

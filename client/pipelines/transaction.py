@@ -2,7 +2,7 @@
 """Transactions for the blocking client."""
 
 import time
-from typing import Any, Generic, Self
+from typing import Any, Self
 
 from pycluster.client.commands.methods import BlockingCommands
 from pycluster.client.connections.pool import Borrowed, ConnectionPool
@@ -15,11 +15,11 @@ from pycluster.client.errors import (
 )
 from pycluster.client.executors.executor import Executor
 from pycluster.client.pipelines.transaction_steps import Exchange, RefreshSlots, Step, Steps, TransactionSteps
-from pycluster.client.protocol.request import Part, V
+from pycluster.client.protocol.request import Part
 from pycluster.client.protocol.tokens import is_unknown_to_server
 
 
-class Transaction(BlockingCommands[V], TransactionSteps, Generic[V]):
+class Transaction[V: (bytes, str)](BlockingCommands[V], TransactionSteps):
     """A MULTI/EXEC transaction on the keys of a single slot. Use it from one thread only.
 
     It works like a redis-py pipeline with ``transaction=True``: commands are queued until :meth:`execute`.

@@ -2,7 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Generator, Sequence, Sized
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -37,8 +37,6 @@ from pycluster.client.routing.batch_items import Attempt
 from pycluster.client.routing.redirects import GiveUp, RetryState, attempt_deadline_ms, backoff_ms
 from pycluster.client.routing.router import Router
 from pycluster.runtime import clock
-
-R = TypeVar("R")
 
 
 @attrs.frozen
@@ -89,8 +87,8 @@ class _Asked:
     redirect: AskError
 
 
-Step: TypeAlias = Exchange | Part | Resume | RefreshSlots
-Steps: TypeAlias = Generator[Step, Any, R]
+type Step = Exchange | Part | Resume | RefreshSlots
+type Steps[R] = Generator[Step, Any, R]
 """Yields commands to send and receives the replies: a list for an `Exchange`, or a single reply for a
 `Part` or a `Resume`. The error of a failed step is thrown into the generator.
 """
@@ -217,7 +215,7 @@ class TransactionSteps(OperationRunner):
             raise UsageError("all keys in a transaction must be in one slot; give them a common hash tag")
         self._slot = slot
 
-    def _immediate_steps(self, request: Request[R]) -> Steps[R]:
+    def _immediate_steps[R](self, request: Request[R]) -> Steps[R]:
         assert self._watch_node is not None
         if redirect := self._unfollowed_redirect([request]):
             raise redirect
@@ -393,5 +391,5 @@ def _first_error_or_last(replies: Sequence[Any]) -> Any:
     return next((one for one in replies if isinstance(one, ResponseError)), replies[-1])
 
 
-def _merge_decoder(operation: Operation[R], parts: Sequence[Part]) -> Callable[[Any], R]:
+def _merge_decoder[R](operation: Operation[R], parts: Sequence[Part]) -> Callable[[Any], R]:
     return lambda reply: operation.merge(parts, [reply])

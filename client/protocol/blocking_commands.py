@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.protocol.command_table import command_name
-from pycluster.client.protocol.request import R, Request
+from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 
 FOREVER_MS: Final = 2**31 - 1
@@ -40,7 +40,7 @@ def block_timeout_ms(name: str, args: Sequence[Argument]) -> int:
     return round(limit_ms) if 0 < limit_ms < FOREVER_MS else FOREVER_MS
 
 
-def with_block_timeout(request: Request[R], block_ms: int) -> Request[R]:
+def with_block_timeout[R](request: Request[R], block_ms: int) -> Request[R]:
     """Return a copy of a blocking command that blocks for ``block_ms``, which must be positive."""
     name, args = command_name(request.args), list(request.args)
     if name in _TIMEOUT_S_ARG_INDEX:

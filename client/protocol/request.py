@@ -9,7 +9,7 @@ import functools
 import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, ClassVar, Final, Generic, Protocol, Self, TypeVar, overload
+from typing import Any, ClassVar, Final, Protocol, Self, overload
 
 import attrs
 
@@ -24,10 +24,6 @@ from pycluster.client.protocol.command_table import (
 )
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
-
-R = TypeVar("R")
-V = TypeVar("V", bytes, str)
-"""The type of strings in replies: bytes, or str with ``decode_responses``."""
 
 
 class Topology(Protocol):
@@ -47,7 +43,7 @@ class Topology(Protocol):
         """Return a function that maps a current primary to the node that later replaces it, if any."""
 
 
-class Operation(ABC, Generic[R]):
+class Operation[R](ABC):
     """One client call: the commands to send, and how to combine their replies into a result."""
 
     __slots__ = ()
@@ -73,7 +69,7 @@ _REQUEST_FIELDS: Final = (
 )
 
 
-class Request(Operation[R], accelerator.RequestFields[R]):
+class Request[R](Operation[R], accelerator.RequestFields[R]):
     """A single command for a single node.
 
     Attributes:
@@ -201,7 +197,7 @@ class Part:
 
 
 @attrs.define(eq=False)
-class SplitRequest(Operation[R]):
+class SplitRequest[R](Operation[R]):
     """A multi-key command that is sent as one command per slot. It is not atomic across slots.
 
     Attributes:
@@ -277,7 +273,7 @@ class SplitParts(Sequence[Part]):
 
 
 @attrs.define(eq=False)
-class BroadcastRequest(Operation[R]):
+class BroadcastRequest[R](Operation[R]):
     """A command that is sent to every primary, or to every node.
 
     Attributes:
@@ -318,10 +314,8 @@ _ABSENT: Final = object()
 _INVALID_ARGUMENT_ERRORS: Final = (TypeError, AttributeError, ValueError, OverflowError)
 """A builder does no I/O and depends only on its arguments, so these errors mean that they are invalid."""
 
-B = TypeVar("B", bound=Callable[..., Operation[Any]])
 
-
-def command(build: B) -> B:
+def command[B: Callable[..., Operation[Any]]](build: B) -> B:
     """Mark a request builder in a :class:`CommandSet`, so that it becomes a method of every client."""
     build.is_command = True  # type: ignore[attr-defined]
     # Make help() show the result type that users get, not the request type.
@@ -331,7 +325,7 @@ def command(build: B) -> B:
     return build
 
 
-def keyword_aliases(**names: str) -> Callable[[B], B]:
+def keyword_aliases[B: Callable[..., Operation[Any]]](**names: str) -> Callable[[B], B]:
     """Accept redis-py's keyword names as aliases of a command's parameters. Apply below :func:`command`."""
 
     def decorate(build: B) -> B:
@@ -395,7 +389,7 @@ def _invalid_call(
     return InvalidCallError(f"invalid call {name}({', '.join(actual)}): {cause}; expected {name}({expected})")
 
 
-class CommandSet(Generic[V]):
+class CommandSet[V: (bytes, str)]:
     """Base class of a command family. A client inherits from its families and from :class:`OperationRunner`.
 
     Attributes:

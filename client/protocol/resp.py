@@ -3,14 +3,14 @@
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import hiredis
 
 from pycluster.client.errors import ArgumentError, UnencodableError, UsageError, error_from_reply
 from pycluster.client.protocol.reply_limits import ReplyLimits
 
-Argument: TypeAlias = bytes | bytearray | memoryview | str | int | float
+type Argument = bytes | bytearray | memoryview | str | int | float
 """The allowed types of command arguments. ``str`` is sent as UTF-8, and numbers as their ``repr``."""
 
 # The hiredis stub wrongly declares a tuple of exactly one item, and has no return type.

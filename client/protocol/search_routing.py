@@ -1,18 +1,16 @@
 """Routes search commands. They have no key and cover all shards, but some need a particular node."""
 
-from typing import Final, TypeVar
+from typing import Final
 
 from pycluster.client.protocol.command_table import BUILT_IN_SPECS, Access, command_name
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import encode
 
-R = TypeVar("R")
-
 _CHANGE_COMMANDS: Final = frozenset({"FT.ALIASADD", "FT.ALIASDEL", "FT.ALTER", "FT.CREATE", "FT.DROPINDEX"})
 SEARCH_COMMANDS: Final = frozenset(name for name in BUILT_IN_SPECS if name.startswith("FT."))
 
 
-def route_by_name(request: Request[R]) -> Request[R]:
+def route_by_name[R](request: Request[R]) -> Request[R]:
     """Mark a search request as covering all shards, route it by its index name if needed, and return it.
 
     All commands of a cursor then reach the node that opened it, without any state in the client. A change of

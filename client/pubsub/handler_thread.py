@@ -2,15 +2,14 @@
 
 import threading
 from collections.abc import Callable
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from pycluster.client.forks import fork_generation
 
 POLL_INTERVAL_S_MIN: Final = 0.1
 """Minimum interval between checks of the stop flag. Messages are still handled as they arrive."""
 
-S = TypeVar("S")
-ErrorHandler = Callable[[BaseException, S, "SubscriberThread"], Any]
+type ErrorHandler[S] = Callable[[BaseException, S, SubscriberThread], Any]
 """Called with an exception, the subscriber and its thread."""
 
 

@@ -8,7 +8,7 @@ notification is missed.
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -33,12 +33,10 @@ from pycluster.client.routing.router import Router
 from pycluster.client.slots import key_slot
 from pycluster.runtime import clock
 
-R = TypeVar("R")
-
-Message: TypeAlias = dict[str, Any]
+type Message = dict[str, Any]
 """A dict with ``type``, ``pattern``, ``channel`` and ``data``, as in redis-py."""
 
-Handler: TypeAlias = Callable[[Message], Any]
+type Handler = Callable[[Message], Any]
 
 _SUBSCRIBE_KINDS: Final = ("subscribe", "psubscribe", "ssubscribe")
 _UNSUBSCRIBE_KINDS: Final = {
@@ -78,9 +76,9 @@ class RefreshSlots:
     """Refresh the slot table if a refresh is due."""
 
 
-Steps: TypeAlias = Generator[Connect | Send | WaitReadable | RefreshSlots, Any, R]
+type Steps[R] = Generator[Connect | Send | WaitReadable | RefreshSlots, Any, R]
 
-SubscriptionKey: TypeAlias = tuple[str, bytes]
+type SubscriptionKey = tuple[str, bytes]
 """Identifies a subscription: the subscribe command, and the channel or pattern."""
 
 

@@ -1,7 +1,7 @@
 """Routes and encodes a few requests without the fixed cost of a :class:`FanOut`."""
 
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pycluster.client.address import Address
 from pycluster.client.protocol import accelerator
@@ -13,7 +13,7 @@ from pycluster.client.routing.router import Router
 FEW_REQUESTS_MAX: Final = 8
 """Up to this number of requests, building a :class:`FanOut` costs more than it saves."""
 
-Share: TypeAlias = tuple[bytes, bytes, list[int]]
+type Share = tuple[bytes, bytes, list[int]]
 """One node's encoded commands, their flags for ``Channel.next_replies``, and their positions."""
 
 

@@ -52,7 +52,7 @@ class ClusterSettings(PackedRecord):
 
     def __attrs_post_init__(self) -> None:
         names = [each.name for each in self.entries]
-        if not all(map(str.__lt__, names, names[1:])):
+        if not all(map(str.__lt__, names, names[1:], strict=False)):
             raise ValueError("cluster-wide settings are duplicated or not sorted by name")
         if (size_bytes := sum(each.size_bytes for each in self.entries)) > STORED_BYTES_MAX:
             raise ValueError(

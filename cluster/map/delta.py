@@ -5,7 +5,6 @@ to a different base detects the mismatch and requests the complete map.
 """
 
 from collections.abc import Callable, Collection, Iterable
-from typing import TypeVar
 
 import attrs
 
@@ -15,8 +14,6 @@ from pycluster.cluster.map.failover_log import LogDelta
 from pycluster.cluster.map.placement import Placement
 from pycluster.cluster.view import NodeId, ShardId, is_counter
 from pycluster.cluster.wire import LATER, wire_names
-
-R = TypeVar("R", HostRecord, MemberRecord, ShardRecord)
 
 
 @wire_names(
@@ -105,7 +102,7 @@ def _digest_matches(result: ClusterMap, delta: MapDelta) -> bool:
     return result.digest == delta.digest
 
 
-def _changed_records(
+def _changed_records[R: (HostRecord, MemberRecord, ShardRecord)](
     known: Callable[[str], R | None], records: Iterable[R], id_of: Callable[[R], str]
 ) -> tuple[R, ...]:
     """Return the records that are new or changed."""
@@ -117,7 +114,7 @@ def _removed_ids(before: Iterable[str], after: Collection[str]) -> tuple[str, ..
     return tuple(each for each in before if each not in after)
 
 
-def _merge_records(
+def _merge_records[R: (HostRecord, MemberRecord, ShardRecord)](
     known: Iterable[R], changed: Iterable[R], removed: Collection[str], id_of: Callable[[R], str]
 ) -> tuple[R, ...]:
     records = {id_of(each): each for each in known}

@@ -5,7 +5,7 @@ between the buses of different hosts are in :mod:`pycluster.cluster.messages.pee
 subscriptions are in :mod:`pycluster.cluster.messages.pubsub`.
 """
 
-from typing import Any, TypeVar
+from typing import Any
 
 import attrs
 from attrs.validators import instance_of, optional
@@ -41,8 +41,6 @@ SUPPORTED_VERSIONS = (PROTOCOL_VERSION, PROTOCOL_VERSION + 1, VERSION_WITH_SETTI
 _classes: dict[str, type] = {}
 _wire_names: dict[type, str] = {}
 
-C = TypeVar("C", bound=type)
-
 
 class UnknownMessageError(MessageError):
     """A message has a type that this release does not know. `fields` holds its contents."""
@@ -52,7 +50,7 @@ class UnknownMessageError(MessageError):
         self.fields = fields
 
 
-def message_class(kind: C) -> C:
+def message_class[C: type](kind: C) -> C:
     """Class decorator that registers an attrs class as a message type.
 
     The class must define `wire_name`, its type on the wire. That name never changes, so the class can be

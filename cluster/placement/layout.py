@@ -105,7 +105,7 @@ class Redundancy(NamedTuple):
 
     def capped(self, limit: Redundancy) -> Redundancy:
         """Return the smaller of each pair of numbers."""
-        return Redundancy(*map(min, self, limit))
+        return Redundancy(*map(min, self, limit, strict=True))
 
     def covers(self, other: Redundancy) -> bool:
         """Whether no number is below that of `other`."""

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeAlias
 
 import attrs
 
@@ -24,12 +23,12 @@ class CommandCall:
     local_address: str = ""
 
 
-Handler: TypeAlias = Callable[[CommandCall], CommandReply | Awaitable[CommandReply]]
+type Handler = Callable[[CommandCall], CommandReply | Awaitable[CommandReply]]
 """Returns the reply to a call, or an awaitable if the handler must wait. A raised `CommandError` becomes an
 error reply.
 """
 
-HandlerTable: TypeAlias = Mapping[str, Handler]
+type HandlerTable = Mapping[str, Handler]
 """Handlers by upper-case command name. The key of a subcommand is ``NAME SUBCOMMAND``."""
 
 

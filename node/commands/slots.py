@@ -8,7 +8,6 @@ import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import TypeAlias
 
 import attrs
 import trio
@@ -27,7 +26,7 @@ SETSLOT_TIMEOUT_MS = 2_000
 """The default timeout of SETSLOT, as in Valkey."""
 
 
-RequestSlotChange: TypeAlias = Callable[[Callable[[int], ChangeSlots]], Awaitable[str]]
+type RequestSlotChange = Callable[[Callable[[int], ChangeSlots]], Awaitable[str]]
 """Changes the cluster map (see ``BusLink.change_slots``). Returns after this node has applied the change."""
 
 

@@ -9,13 +9,11 @@ import os
 import select
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
 from pycluster.node._engine import Engine
-
-T = TypeVar("T")
 
 
 class HostLoop:
@@ -29,7 +27,7 @@ class HostLoop:
         self._poll.register(self._wake, select.EPOLLIN)
         self._turn: Callable[[], None] | None = None
 
-    def run(self, main: Callable[[], Awaitable[T]]) -> T:
+    def run[T](self, main: Callable[[], Awaitable[T]]) -> T:
         """Run ``main`` like ``trio.run``: block, then return its result or raise its exception."""
         done: list[Any] = []
         trio.lowlevel.start_guest_run(

@@ -8,13 +8,10 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 import trio
 
 from pycluster.runtime.sockets.link_timeout import link_timeout_s
-
-T = TypeVar("T")
 
 CHECK_INTERVAL_S = 0.25
 UNANSWERED_SEGMENTS_MIN = 2
@@ -97,7 +94,7 @@ def configure_link(connection: trio.socket.SocketType) -> None:
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
 
-async def receive_unless_stalled(
+async def receive_unless_stalled[T](
     connection: trio.socket.SocketType, receive: Callable[[], Awaitable[T]]
 ) -> T:
     """Return the result of `receive`, which must be safe to cancel and repeat.

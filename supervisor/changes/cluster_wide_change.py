@@ -4,7 +4,6 @@ import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from itertools import takewhile
-from typing import TypeVar
 
 import attrs
 import trio
@@ -38,7 +37,6 @@ from pycluster.supervisor.errors import (
 from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus
 from pycluster.supervisor.wording import group_by_problem, join_with_and
 
-T = TypeVar("T")
 _Replies = Mapping[HostId, SettingsReply]
 
 ATTEMPTS_MAX = 5
@@ -117,7 +115,7 @@ def commit_unvalidated(
     return _with_retries(directory, build_change, commit)
 
 
-def _with_retries(
+def _with_retries[T](
     directory: ClusterDirectory,
     build_change: Callable[[ClusterSettings], ChangeSettings],
     commit: Callable[[ClusterMap, ChangeSettings], Awaitable[T]],

@@ -5,7 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 import attrs
 
@@ -45,8 +45,6 @@ JOIN_TIMEOUT_MS = 60_000
 RETRY_DELAY_MIN_S, RETRY_DELAY_MAX_S = 0.5, 4.0
 _LOCAL_FILE_SETTINGS = {*PATH_SETTINGS, *PER_NODE_SETTINGS} | set(PASSWORD_SETTINGS) & set(PER_HOST_SETTINGS)
 """The settings that name or decrypt local files, and so are not copied from other hosts."""
-
-T = TypeVar("T")
 
 
 class TlsRequiredError(InputError):
@@ -352,7 +350,7 @@ def query_cluster_info(
     return query_remote_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
 
 
-def query_remote_bus(
+def query_remote_bus[T](
     peer: JoinTarget, identity: PeerIdentity, request: object, kind: type[T], *, preamble: object = None
 ) -> tuple[T, ClusterSecrets | None, str]:
     """Send a request to a bus. Return the reply, the secrets in it, and the connection's local address.

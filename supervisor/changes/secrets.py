@@ -49,7 +49,7 @@ def next_rotation_step(directory: ClusterDirectory, config: ClusterConfig) -> Cl
     """Return the config for the next step of a secret rotation, or None while waiting for other hosts.
     Blocks.
     """
-    own, before = map(Secrets, secrets_of(config.bus_secret), secrets_of(config.secret))
+    own, before = map(Secrets, secrets_of(config.bus_secret), secrets_of(config.secret), strict=False)
     others: list[Secrets] = []
     state = load_persistent_state(directory)
     for host in (each for each in state.committed_map.hosts if each.host_id != state.host_id):

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Collection, Iterator
 from functools import partial
-from typing import TypeVar
 
 import attrs
 
@@ -62,7 +61,6 @@ from pycluster.supervisor.wording import join_truncated
 
 STOPPED_KIND = "stopped"
 """The kind of the note that this host is not running."""
-R = TypeVar("R")
 
 
 def run_checks(directory: ClusterDirectory, config: ClusterConfig) -> list[Finding]:
@@ -189,7 +187,7 @@ def inspect_cluster(cluster: CheckContext) -> CheckContext:
     nodes = {node.node_id: locate_node(cluster.config, node, node.plain_port) for node in cluster.view.nodes}
     replies = dict(cluster.replies)
 
-    def follow_up(node_ids: Collection[NodeId], query: Query[R | None]) -> dict[NodeId, R]:
+    def follow_up[R](node_ids: Collection[NodeId], query: Query[R | None]) -> dict[NodeId, R]:
         """Query responsive nodes with a longer timeout. A node that fails counts as unresponsive."""
         found = query_nodes([nodes[key] for key in node_ids], query, timeout_s=REPLY_TIMEOUT_S)
         for each in found:

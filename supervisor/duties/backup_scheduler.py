@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -31,7 +30,6 @@ CHECK_INTERVAL_S_MAX = 60
 UNLOCK_TIMEOUT_S = 2
 """How long to wait for the release of the folder's lock, which then continues in the background."""
 
-T = TypeVar("T")
 
 BackupFunction = Callable[[Path], Awaitable[str]]
 """Writes a backup to a folder. Returns an error message, or an empty string on success."""
@@ -144,7 +142,7 @@ class BackupScheduler:
         )
 
 
-async def _in_thread(function: Callable[[], T]) -> T:
+async def _in_thread[T](function: Callable[[], T]) -> T:
     """Access the backup folder in a thread, because an NFS server may not respond for any length of time."""
     return await trio.to_thread.run_sync(function, abandon_on_cancel=True)
 

@@ -1,15 +1,13 @@
 """HTTP Basic credentials, and queries that run on a node with the permissions of those credentials."""
 
 import base64
-from typing import Self, TypeVar
+from typing import Self
 
 import attrs
 import hiredis
 
 from pycluster.runtime.user_lines import DEFAULT_USER
 from pycluster.supervisor.monitoring.connections.exchange import Command, ProbeError, Query, Replies
-
-F = TypeVar("F")
 
 
 @attrs.frozen
@@ -31,7 +29,7 @@ class Credentials:
         return cls(name or DEFAULT_USER, password)
 
 
-def as_user(credentials: Credentials | None, query: Query[F]) -> Query[F | None]:
+def as_user[F](credentials: Credentials | None, query: Query[F]) -> Query[F | None]:
     """Wrap ``query`` to run as the user of ``credentials``, or without AUTH if they are None.
 
     RESET comes first, so nothing remains of the connection's previous user. The result is None if the node

@@ -2,15 +2,11 @@
 
 from collections.abc import Callable
 from functools import wraps
-from typing import TypeVar, TypeVarTuple
 
 SERIES_MAX = 10_000
 
-Values = TypeVarTuple("Values")
-T = TypeVar("T")
 
-
-def cache_latest(render: Callable[[str, *Values], T]) -> Callable[[str, *Values], T]:
+def cache_latest[*Values, T](render: Callable[[str, *Values], T]) -> Callable[[str, *Values], T]:
     """Decorate a function of a series' labels and values, so that it runs only if the values have changed."""
     latest: dict[str, tuple[tuple[*Values], T]] = {}
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import attrs
 import trio
@@ -27,13 +27,10 @@ from pycluster.supervisor.monitoring.node_info import NodeInfo
 from pycluster.supervisor.monitoring.queries import STATUS_QUERY
 from pycluster.supervisor.monitoring.sample import NodeState, Sample, all_nodes, local_nodes
 
-R = TypeVar("R")
-T = TypeVar("T")
-
 BUS_TIMEOUT_S = 2.0
 
 
-def query_nodes(
+def query_nodes[R](
     nodes: Iterable[NodeState[Any]], query: Query[R], *, timeout_s: float = PROBE_TIMEOUT_S
 ) -> tuple[NodeState[R], ...]:
     """Query `nodes` once, concurrently because some may hang. Blocks."""
@@ -70,7 +67,7 @@ class NodeConnections:
         self._as_member = as_member
         self._links: dict[Target, NodeConnection] = {}
 
-    async def query(
+    async def query[R](
         self, nodes: Sequence[NodeState[Any]], query: Query[R], *, closes_others: bool = True
     ) -> tuple[NodeState[R], ...]:
         """Query `nodes` concurrently. By default, close the connections to all other nodes."""
@@ -98,7 +95,7 @@ class NodeConnections:
         return tuple(results)
 
 
-class Collector(Generic[R]):
+class Collector[R]:
     """Polls the bus, the nodes and the proxy of one host. Configuration changes take effect at the next poll.
 
     Args:
@@ -163,7 +160,9 @@ class Collector(Generic[R]):
             has_supervisor=is_supervised(self._directory),
         )
 
-    async def query_also(self, nodes: Sequence[NodeState[Any]], query: Query[T]) -> tuple[NodeState[T], ...]:
+    async def query_also[T](
+        self, nodes: Sequence[NodeState[Any]], query: Query[T]
+    ) -> tuple[NodeState[T], ...]:
         """Send another query to some of the polled nodes, over their open connections."""
         return await self._links.query(nodes, query, closes_others=False)
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import attrs
 
@@ -14,11 +14,9 @@ if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import MemberRecord
     from pycluster.cluster.messages.local import BusStatus
 
-R = TypeVar("R")
-
 
 @attrs.frozen(kw_only=True)
-class NodeState(Generic[R]):
+class NodeState[R]:
     """A node of any host. After a query, it holds the parsed `reply` or the `problem` that prevented one.
 
     `name` is the port of a local node and the address of a remote node. `host` is the address that clients
@@ -74,7 +72,7 @@ def all_nodes(config: ClusterConfig, bus: BusStatus | None) -> list[NodeState[An
 
 
 @attrs.frozen(kw_only=True)
-class Sample(Generic[R]):
+class Sample[R]:
     """The result of one round of queries. `bus` is None if the bus did not respond."""
 
     config: ClusterConfig

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TypeVar
 
 import attrs
 import trio
@@ -29,7 +28,6 @@ from pycluster.supervisor.wording import join_truncated
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 # The fork server may take long to load on a busy machine, so the startup timeout only begins with the first
 # process.
@@ -133,7 +131,7 @@ class StartupMonitor:
                 return
             await self.wait_any(POLL_INTERVAL_S)
 
-    async def wait_any(self, timeout_s: float, *waits: Callable[[], Awaitable[T]]) -> T | None:
+    async def wait_any[T](self, timeout_s: float, *waits: Callable[[], Awaitable[T]]) -> T | None:
         """Return the result of the first of `waits` to finish; None after the timeout or a stop request."""
         results: list[T] = []
 

@@ -2,12 +2,11 @@
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 from differential.server import Server, start_oracle, start_subject
 
-StartServer: TypeAlias = Callable[..., Server]
+type StartServer = Callable[..., Server]
 
 
 @pytest.fixture

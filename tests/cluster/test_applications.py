@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 import redis
@@ -20,9 +20,9 @@ pytestmark = pytest.mark.extended
 POLL_TIMEOUT_S = 0.01
 
 # redis-py's commands and `PubSub` objects are untyped.
-Client: TypeAlias = Any
-PubSub: TypeAlias = Any
-Connect: TypeAlias = Callable[[int], Client]
+type Client = Any
+type PubSub = Any
+type Connect = Callable[[int], Client]
 
 
 # --- chat

@@ -5,7 +5,7 @@ import signal
 import time
 from collections.abc import Iterator
 from itertools import permutations
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 import redis
@@ -16,8 +16,8 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 RECEIVE_TIMEOUT_S = WAIT_TIMEOUT_S
 
 # redis-py's commands and `PubSub` objects are untyped.
-Node: TypeAlias = Any
-PubSub: TypeAlias = Any
+type Node = Any
+type PubSub = Any
 
 
 @pytest.fixture

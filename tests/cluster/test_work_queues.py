@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 from support.threads import run_concurrently
@@ -13,9 +13,9 @@ BLOCK_MS = 200
 BLOCK_S = BLOCK_MS / 1_000
 
 # redis-py's commands and connections are untyped.
-Client: TypeAlias = Any
-Connection: TypeAlias = Any
-Connect: TypeAlias = Callable[[int], Client]
+type Client = Any
+type Connection = Any
+type Connect = Callable[[int], Client]
 
 
 # --- list-based work queue
@@ -104,7 +104,7 @@ def test_blocked_workers_are_served_in_fifo_order_skipping_disconnected_ones(con
 TASKS = "{tasks}"
 DONE = "{tasks}:done"
 GROUP = "crew"
-Entry: TypeAlias = tuple[str, dict[str, str]]
+type Entry = tuple[str, dict[str, str]]
 
 
 def read_tasks(client: Client, worker: str) -> list[Entry]:

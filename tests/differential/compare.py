@@ -3,12 +3,11 @@
 import re
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TypeAlias
 
 import attrs
 from differential.wire import Argv, Frame
 
-Comparison: TypeAlias = Callable[[Frame, Frame], bool]
+type Comparison = Callable[[Frame, Frame], bool]
 """Returns whether two non-error replies count as equal."""
 
 TIME_TOLERANCE_MS = 10_000

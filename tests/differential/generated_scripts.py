@@ -2,11 +2,9 @@
 
 import random
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from differential.wire import Argv
 
-T = TypeVar("T")
 ExpressionFactory = Callable[[], str]
 
 DEPTH_MAX = 4
@@ -169,7 +167,7 @@ class ScriptGenerator:
     def _pick_token(self, words: str) -> str:
         return self._one_of(words.split())
 
-    def _one_of(self, choices: Sequence[T]) -> T:
+    def _one_of[T](self, choices: Sequence[T]) -> T:
         return self._random.choice(choices)
 
 

@@ -5,13 +5,13 @@ import json
 import operator
 import random
 from collections.abc import Callable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 import attrs
 
-Location: TypeAlias = tuple[Any, ...]
+type Location = tuple[Any, ...]
 """The names and indexes that lead to a value."""
-Selector: TypeAlias = Callable[[Any], list[Any]]
+type Selector = Callable[[Any], list[Any]]
 """Returns the names or indexes of the selected children of a value."""
 
 NAMES = ("a", "b", "c")

@@ -10,14 +10,14 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Self, TypeAlias
+from typing import Self
 
 import attrs
 from differential.wire import Wire, WireError
 from support.forked_commands import ForkedCommand
 from support.ports import free_port
 
-Process: TypeAlias = subprocess.Popen[bytes] | ForkedCommand
+type Process = subprocess.Popen[bytes] | ForkedCommand
 
 START_TIMEOUT_S = 60.0
 START_ATTEMPTS_MAX = 3

@@ -102,7 +102,7 @@ def test_cas_tokens_and_item_state_survive_background_passes(
         return wire.exchange(b"mg %s c f h s u v\r\n" % key), wire.cas_token
 
     compression.switch_off()
-    wire.exchange(b"".join(map(store, keys, VALUES)))
+    wire.exchange(b"".join(map(store, keys, VALUES, strict=False)))
     before = [state(key) for key in keys]
     for change in (Compression.switch_on, *CHANGES):
         change(compression)

@@ -220,7 +220,7 @@ def test_replication_stream_matches_valkey(
             ours.call(*args)
             theirs.call(*args)
             mine, other = (follower.received() for follower in followers)
-            same = len(mine) == len(other) and all(map(commands_match, mine, other))
+            same = len(mine) == len(other) and all(map(commands_match, mine, other, strict=False))
             if not same:
                 differences.append(f"{line}\n pycluster replicates {mine}\n Valkey replicates {other}")
         assert not differences, "\n".join(differences)

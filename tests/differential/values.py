@@ -1,14 +1,13 @@
 """Building blocks for generated commands: keys, values, numbers, patterns and invalid variants."""
 
 import itertools
-from typing import TypeAlias
 
 from differential.wire import Argv
 from hypothesis import strategies as st
 
-Arguments: TypeAlias = st.SearchStrategy[bytes]
-Commands: TypeAlias = st.SearchStrategy[Argv]
-Part: TypeAlias = "bytes | Arguments | Commands"
+type Arguments = st.SearchStrategy[bytes]
+type Commands = st.SearchStrategy[Argv]
+type Part = bytes | Arguments | Commands
 
 # Few keys, so that commands often share one. Unusual keys come last, so that shrinking avoids them.
 KEYS = [b"a", b"b", b"c", b"d", b"{a}1", b"", b"\x00", b"k\r\n\x00\xff", b"key " * 64]

@@ -57,7 +57,7 @@ def _info(frame: Frame) -> list[tuple[Frame, Frame]]:
 def _is_close(ours: Frame, theirs: Frame) -> bool:
     """Compare replies whose scores may be rounded differently."""
     if ours.items or theirs.items:
-        return ours.head == theirs.head and all(map(_is_close, ours, theirs))
+        return ours.head == theirs.head and all(map(_is_close, ours, theirs, strict=False))
     try:
         is_close = math.isclose(float(ours.text), float(theirs.text), abs_tol=SCORE_TOLERANCE)
     except ValueError:

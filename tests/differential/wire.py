@@ -4,11 +4,10 @@ import select
 import socket
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 import attrs
 
-Argv: TypeAlias = tuple[bytes, ...]
+type Argv = tuple[bytes, ...]
 
 RECEIVE_BYTES_MAX = 1 << 20
 REPLY_TIMEOUT_S = 60.0

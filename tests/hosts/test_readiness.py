@@ -21,7 +21,10 @@ def readiness(host: Host) -> str:
 @pytest.mark.timeout(300)
 def test_hosts_that_cannot_reach_each_others_primaries_are_unready(lan: Lan, hosts: tuple[Host, ...]) -> None:
     def expect(*replies: str) -> None:
-        wait_until(lambda: all(map(str.startswith, map(readiness, hosts), replies)), f"the replies {replies}")
+        wait_until(
+            lambda: all(map(str.startswith, map(readiness, hosts), replies, strict=False)),
+            f"the replies {replies}",
+        )
 
     first, second, third = hosts
     options = ("--nodes", "1", "--metrics-port", str(METRICS_PORT))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import redis
 
@@ -16,8 +16,6 @@ from pycluster.node._engine import Engine
 HOST = "127.0.0.1"
 SECRET = "secret"
 INTERNAL_USER = "internal connection"
-
-T = TypeVar("T")
 
 
 class ServedEngine:
@@ -52,7 +50,7 @@ class ServedEngine:
         self._wakeup_sender.close()
         self._wakeup_receiver.close()
 
-    def call(self, work: Callable[[Engine], T]) -> T:
+    def call[T](self, work: Callable[[Engine], T]) -> T:
         """Run `work` on the engine's thread between two event-loop iterations, and return its result."""
         result: Future[T] = Future()
 

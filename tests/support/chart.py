@@ -4,7 +4,7 @@ import shutil
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 import yaml
@@ -14,7 +14,7 @@ CHART = ROOT / "deploy" / "chart"
 INSTALLED = ROOT / "build" / "helm" / "bin" / "helm"
 """The path at which `scripts/lib/conda_forge.sh` installs helm."""
 
-Objects: TypeAlias = Mapping[tuple[str, str], Any]
+type Objects = Mapping[tuple[str, str], Any]
 """Kubernetes objects by kind and name."""
 
 

@@ -2,12 +2,9 @@
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def run_concurrently(*calls: Callable[[], T]) -> list[T]:
+def run_concurrently[T](*calls: Callable[[], T]) -> list[T]:
     """Run each call in its own thread and return the results in order. Exceptions propagate."""
     with ThreadPoolExecutor(len(calls)) as pool:
         return [future.result() for future in [pool.submit(call) for call in calls]]

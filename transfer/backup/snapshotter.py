@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import attrs
 
@@ -32,8 +32,6 @@ from pycluster.transfer.freshness import FreshnessVerifier, Position, is_pyclust
 from pycluster.transfer.proxy_ports import is_single_shard_proxy, reject_proxy_source
 from pycluster.transfer.sentinels import check_sentinels
 from pycluster.transfer.slot_ownership import OPEN_SLOTS_HINT, Peer, format_slot_bitmap
-
-T = TypeVar("T")
 
 CONCURRENCY_MAX = 4
 """The maximum number of concurrent snapshots. During a snapshot, a server retains the old values of modified
@@ -194,7 +192,7 @@ class Snapshotter:
                 for link in self._links:
                     link.keep_alive()
 
-    def _try_job(self, job: Callable[[], T]) -> T | None:
+    def _try_job[T](self, job: Callable[[], T]) -> T | None:
         """Run a job. On a retryable error, record the error and return None."""
         try:
             return job()

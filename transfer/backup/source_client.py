@@ -2,13 +2,11 @@
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import Self, TypeVar
+from typing import Self
 
 from pycluster.client import Cluster, ClusterError
 from pycluster.transfer.endpoints import Endpoint, connect_endpoint
 from pycluster.transfer.errors import SourceError, TransferError
-
-T = TypeVar("T")
 
 
 class SourceClient:
@@ -49,7 +47,7 @@ class SourceClient:
         previous.close()
         return True
 
-    def query(self, function: Callable[[Cluster[bytes]], T]) -> T:
+    def query[T](self, function: Callable[[Cluster[bytes]], T]) -> T:
         """Call `function` with the client. If it fails and the primaries have changed, call it once more."""
         primaries = self.client.primaries
         try:

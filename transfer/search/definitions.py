@@ -1,7 +1,7 @@
 """Reads the definitions of search indexes from a server, or from the catalog of an RDB file. No I/O."""
 
 from collections.abc import Iterable
-from typing import Self, TypeAlias
+from typing import Self
 
 import attrs
 
@@ -11,7 +11,7 @@ from pycluster.transfer.replies import is_unknown_command, reply_to_dict
 from pycluster.transfer.search.info import create_args
 from pycluster.transfer.search.steps import CommandSteps
 
-Synonyms: TypeAlias = set[tuple[bytes, bytes]]
+type Synonyms = set[tuple[bytes, bytes]]
 """The synonyms of one index, as pairs of a group and a word."""
 
 

@@ -8,7 +8,7 @@ from pycluster.client.connections.connection import Connection
 from pycluster.client.options import ClientOptions
 from pycluster.runtime import clock
 from pycluster.transfer.freshness import TIMEOUT_MS
-from pycluster.transfer.search.steps import READ_COMMANDS, CommandSteps, R
+from pycluster.transfer.search.steps import READ_COMMANDS, CommandSteps
 
 
 class PrefetchedReads:
@@ -41,7 +41,7 @@ class PrefetchedReads:
             self._connection.close()
         self._connection, self._replies = None, {}
 
-    def wrap(self, steps: CommandSteps[R]) -> CommandSteps[R]:
+    def wrap[R](self, steps: CommandSteps[R]) -> CommandSteps[R]:
         """Run `steps`, and yield only the commands that have no stored reply."""
         try:
             args = next(steps)

@@ -1,19 +1,17 @@
 """Runs a generator of commands with the blocking or the async client."""
 
 from collections.abc import Generator
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from pycluster.client import AsyncCluster, Cluster, ResponseError
 
-R = TypeVar("R")
-
-CommandSteps: TypeAlias = Generator[tuple[bytes | str, ...], Any, R]
+type CommandSteps[R] = Generator[tuple[bytes | str, ...], Any, R]
 """Yields the arguments of each command and receives its reply. An error reply is raised in the generator."""
 
 READ_COMMANDS = frozenset({"FT._LIST", "FT._CATALOG", "FT.INFO", "FT.ALIASLIST", "FT.SYNDUMP"})
 
 
-def run_blocking(client: Cluster[bytes], steps: CommandSteps[R], *, dry_run: bool = False) -> R:
+def run_blocking[R](client: Cluster[bytes], steps: CommandSteps[R], *, dry_run: bool = False) -> R:
     """Run `steps` on the servers of `client`. A dry run sends only the reads. Raises ClusterError."""
     try:
         args = next(steps)
@@ -29,7 +27,7 @@ def run_blocking(client: Cluster[bytes], steps: CommandSteps[R], *, dry_run: boo
         return result
 
 
-async def run_async(client: AsyncCluster[bytes], steps: CommandSteps[R]) -> R:
+async def run_async[R](client: AsyncCluster[bytes], steps: CommandSteps[R]) -> R:
     """Run `steps` on the servers of `client`. Raises ClusterError."""
     try:
         args = next(steps)

@@ -1,12 +1,12 @@
 """Benchmark types for the cache calls of an application that uses the README's cluster."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
 from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
 
-Call: TypeAlias = Literal["get", "set", "get_many", "aget", "cache_page"]
+type Call = Literal["get", "set", "get_many", "aget", "cache_page"]
 
 CLUSTER_CACHE, TCP, NEAR_CACHE = "ClusterCache", "ClusterCache over TCP", "ClusterCache with near cache"
 CACHE_PORT, PYLIBMC, LOCMEM = "RedisCache at the cache port", "pylibmc", "LocMemCache"
@@ -47,4 +47,4 @@ class CachedHit(PyclusterBenchmark):
     calls: int = 2_000
 
 
-ApplicationLoad: TypeAlias = DjangoCall | CachedHit
+ApplicationLoad = DjangoCall | CachedHit

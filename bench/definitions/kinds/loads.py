@@ -1,12 +1,12 @@
 """Benchmark types that measure the cost of requests to a standalone server."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
 from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
 
-Command: TypeAlias = tuple[str, ...]
+type Command = tuple[str, ...]
 
 # Key count of closed-loop benchmarks: too large for the inner CPU caches, but quick to fill.
 KEY_RANGE = 100_000
@@ -124,5 +124,5 @@ class FilterCost(Benchmark):
     requests_quick: int = 100_000
 
 
-SteadyLoad: TypeAlias = ClosedLoop | OpenLoop | RequestLoad
+SteadyLoad = ClosedLoop | OpenLoop | RequestLoad
 """Load benchmarks on a standalone server, several of which can share the processes of a round."""

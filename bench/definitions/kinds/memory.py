@@ -1,12 +1,12 @@
 """Benchmark types that measure the memory usage of a standalone server."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
 from pycluster.bench.definitions.kinds.base import Benchmark, PyclusterBenchmark
 
-Structure: TypeAlias = Literal["hash", "set", "sorted-set", "list"]
+type Structure = Literal["hash", "set", "sorted-set", "list"]
 
 
 @attrs.frozen(kw_only=True)

@@ -1,11 +1,11 @@
 """The metrics that benchmarks report, with their limits."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
-Better: TypeAlias = Literal["lower", "higher"]
-Limits: TypeAlias = Literal["ratio", "value"]
+type Better = Literal["lower", "higher"]
+type Limits = Literal["ratio", "value"]
 
 FLOOR_SERVER = "floor server"
 COMMIT_PREFIX = "commit "

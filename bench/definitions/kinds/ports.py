@@ -1,6 +1,6 @@
 """Benchmark types for the README's cluster at each kind of port."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
@@ -11,7 +11,7 @@ from pycluster.bench.definitions.kinds.metrics import Metric
 PORT_KINDS = ("node port", "Redis port", "cache port", "plain port")
 PROXY_PORT_KINDS = ("Redis port", "cache port")
 
-Floors: TypeAlias = tuple[float | None, float | None]
+type Floors = tuple[float | None, float | None]
 
 
 def port_metric_name(name: str, port_kind: str) -> str:

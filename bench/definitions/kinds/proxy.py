@@ -1,12 +1,12 @@
 """Benchmark types for the proxy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
 from pycluster.bench.definitions.kinds.base import PyclusterBenchmark
 
-ProxyPortKind: TypeAlias = Literal["proxy", "redis", "cache", "memcached_proxy"]
+type ProxyPortKind = Literal["proxy", "redis", "cache", "memcached_proxy"]
 """A port that the proxy serves, named as in the arguments of `LocalCluster`."""
 
 

@@ -1,10 +1,10 @@
 """The measured calls of Django's cache API."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
-ValueName: TypeAlias = Literal["dict", "page", "number"]
+type ValueName = Literal["dict", "page", "number"]
 
 
 @attrs.frozen

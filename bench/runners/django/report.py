@@ -3,7 +3,6 @@
 import math
 import statistics
 from collections.abc import Callable, Mapping
-from typing import TypeAlias
 
 from pycluster.bench.results import Verdict, format_number, judge, markdown_table
 from pycluster.bench.runners.django.backends import OURS, PYLIBMC, REDIS, VCACHE
@@ -26,7 +25,7 @@ from pycluster.bench.runners.django.cases import (
     Result,
 )
 
-Results: TypeAlias = Mapping[Case, Result]
+type Results = Mapping[Case, Result]
 
 BLOCK = "django-methods"
 FLOORS = {REDIS: 0.9, VCACHE: 1.25, PYLIBMC: 1.0}

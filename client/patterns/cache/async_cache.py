@@ -1,8 +1,9 @@
 """The async cache, for trio and asyncio."""
 
 import functools
+import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
+from typing import Any, Concatenate, Self, Unpack, cast, overload
 
 import anyio
 
@@ -16,7 +17,6 @@ from pycluster.client.patterns.cache.cached_function import (
     check_async,
     check_guard_without_dependencies,
     copy_function_metadata,
-    mark_as_async,
 )
 from pycluster.client.patterns.cache.call_keys import batch_key, check_id_placeholder
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
@@ -48,19 +48,13 @@ from pycluster.client.patterns.values.serializers import (
 from pycluster.client.patterns.values.shapes import shape_at_call_time
 from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
 
-P = ParamSpec("P")
-Q = ParamSpec("Q")
-R = TypeVar("R")
-S = TypeVar("S")
-K = TypeVar("K")
 
-
-class AsyncCached(DecoratedFunction, Generic[P, R]):
+class AsyncCached[**P, R](DecoratedFunction):
     """A function whose results are cached in the cluster. Created by :meth:`AsyncCache.cached`."""
 
     def __init__(self, cache: AsyncCache, site: CachedFunction, bound: tuple[Any, ...] = ()) -> None:
         copy_function_metadata(self, site.function)
-        mark_as_async(self)  # async only
+        inspect.markcoroutinefunction(self)  # async only
         self._cache, self._cached, self._bound = cache, site, bound
         self._identify = site.identify
         near = None if site.has_dependencies or cache._verifier is not None else cache.near
@@ -103,7 +97,9 @@ class AsyncCached(DecoratedFunction, Generic[P, R]):
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...
     @overload
-    def __get__(self: AsyncCached[Concatenate[S, Q], R], instance: S, owner: type) -> AsyncCached[Q, R]: ...
+    def __get__[S, **Q](
+        self: AsyncCached[Concatenate[S, Q], R], instance: S, owner: type
+    ) -> AsyncCached[Q, R]: ...
     def __get__(self, instance: Any, owner: type) -> Any:
         return self if instance is None else AsyncCached(self._cache, self._cached, (instance,))
 
@@ -168,7 +164,7 @@ class AsyncCache:
             None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
         )
 
-    def cached(
+    def cached[**P, R](
         self,
         ttl: Duration,
         *,
@@ -216,7 +212,7 @@ class AsyncCache:
 
         return decorate
 
-    async def get_or_load(
+    async def get_or_load[R](
         self,
         key: str,
         loader: Callable[[], Awaitable[R]],
@@ -256,7 +252,7 @@ class AsyncCache:
         result: R = await self.fetch(request, loader)
         return result
 
-    async def get_or_load_many(
+    async def get_or_load_many[K, R](
         self,
         keys: Iterable[K],
         loader: Callable[[Sequence[K]], Awaitable[Mapping[K, R]]],
@@ -368,7 +364,7 @@ class AsyncCache:
             loader = functools.partial(loader, *args, **(kwargs or {}))
         return await self._driver.run(read_through.fetch(request, first=first), loader, read_through.budget)
 
-    async def run(self, steps: Steps[R], loader: Callable[[], Awaitable[Any]] | None = None) -> R:
+    async def run[R](self, steps: Steps[R], loader: Callable[[], Awaitable[Any]] | None = None) -> R:
         """Run the steps of a pattern that is built on this cache."""
         return await self._driver.run(steps, loader)
 

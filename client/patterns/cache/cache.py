@@ -4,7 +4,7 @@
 import functools
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, Unpack, cast, overload
+from typing import Any, Concatenate, Self, Unpack, cast, overload
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
@@ -47,14 +47,8 @@ from pycluster.client.patterns.values.serializers import (
 from pycluster.client.patterns.values.shapes import shape_at_call_time
 from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
 
-P = ParamSpec("P")
-Q = ParamSpec("Q")
-R = TypeVar("R")
-S = TypeVar("S")
-K = TypeVar("K")
 
-
-class Cached(DecoratedFunction, Generic[P, R]):
+class Cached[**P, R](DecoratedFunction):
     """A function whose results are cached in the cluster. Created by :meth:`Cache.cached`."""
 
     def __init__(self, cache: Cache, site: CachedFunction, bound: tuple[Any, ...] = ()) -> None:
@@ -101,7 +95,7 @@ class Cached(DecoratedFunction, Generic[P, R]):
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...
     @overload
-    def __get__(self: Cached[Concatenate[S, Q], R], instance: S, owner: type) -> Cached[Q, R]: ...
+    def __get__[S, **Q](self: Cached[Concatenate[S, Q], R], instance: S, owner: type) -> Cached[Q, R]: ...
     def __get__(self, instance: Any, owner: type) -> Any:
         return self if instance is None else Cached(self._cache, self._cached, (instance,))
 
@@ -166,7 +160,7 @@ class Cache:
             None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
         )
 
-    def cached(
+    def cached[**P, R](
         self,
         ttl: Duration,
         *,
@@ -214,7 +208,7 @@ class Cache:
 
         return decorate
 
-    def get_or_load(
+    def get_or_load[R](
         self,
         key: str,
         loader: Callable[[], R],
@@ -254,7 +248,7 @@ class Cache:
         result: R = self.fetch(request, loader)
         return result
 
-    def get_or_load_many(
+    def get_or_load_many[K, R](
         self,
         keys: Iterable[K],
         loader: Callable[[Sequence[K]], Mapping[K, R]],
@@ -366,7 +360,7 @@ class Cache:
             loader = functools.partial(loader, *args, **(kwargs or {}))
         return self._driver.run(read_through.fetch(request, first=first), loader, read_through.budget)
 
-    def run(self, steps: Steps[R], loader: Callable[[], Any] | None = None) -> R:
+    def run[R](self, steps: Steps[R], loader: Callable[[], Any] | None = None) -> R:
         """Run the steps of a pattern that is built on this cache."""
         return self._driver.run(steps, loader)
 

@@ -1,9 +1,7 @@
 """The parts of a cached function that are common to both clients: keys, tags and introspection support."""
 
-import asyncio
 import functools
 import inspect
-import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -42,14 +40,6 @@ class DecoratedFunction:
 
     def __repr__(self) -> str:
         return f"<cached function {self.__qualname__}>"
-
-
-def mark_as_async(function: Any) -> None:
-    """Make ``iscoroutinefunction`` return True for an async callable object, because frameworks check it."""
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(function)
-    else:
-        function._is_coroutine = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
 
 
 def check_async(function: Callable[..., object]) -> None:

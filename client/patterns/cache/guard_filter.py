@@ -8,7 +8,7 @@ import logging
 import re
 import uuid
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 import attrs
 
@@ -24,7 +24,7 @@ from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
-GuardId: TypeAlias = str | int | uuid.UUID
+type GuardId = str | int | uuid.UUID
 """An ID in a penetration guard. IDs are compared as text, so ``7`` and ``"7"`` are the same ID."""
 
 BATCH_IDS_MAX: Final = 1_000

@@ -4,7 +4,7 @@ import functools
 import logging
 import shlex
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Literal, TypeAlias, get_args
+from typing import Any, Final, Literal, get_args
 
 import attrs
 
@@ -62,7 +62,7 @@ from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
-CacheOutage: TypeAlias = Literal["allow", "raise"]
+type CacheOutage = Literal["allow", "raise"]
 
 EARLY_REFRESH_FACTOR: Final = 5
 """Nearly all early refreshes happen within this multiple of the load duration before expiry."""
@@ -212,8 +212,10 @@ class Lookup:
         monotonic_ms: Callable[[], int],
         outage: CacheOutage,
     ) -> None:
-        if outage not in get_args(CacheOutage):
-            raise UsageError(f"invalid outage {outage!r}; expected one of {', '.join(get_args(CacheOutage))}")
+        if outage not in get_args(CacheOutage.__value__):
+            raise UsageError(
+                f"invalid outage {outage!r}; expected one of {', '.join(get_args(CacheOutage.__value__))}"
+            )
         self.values, self._breaker, self.may_bypass = values, breaker, outage == "allow"
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
         self.grants = LockGrants(monotonic_ms)

@@ -1,15 +1,13 @@
 """Request coalescing: concurrent readers of the same key in one process share a few reads."""
 
 from collections.abc import Callable, Hashable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
 from pycluster.client.forks import check_fork
 from pycluster.client.patterns.cache.single_flight import Event
 from pycluster.client.patterns.steps.steps import Steps, WaitForEvent
-
-R = TypeVar("R")
 
 UNSHARED_READS_MAX: Final = 16
 """Maximum number of concurrent uncoalesced reads of a key. Additional reads would mostly wait for
@@ -52,7 +50,7 @@ class SharedReads:
         self._unshared: dict[Hashable, list[None]] = {}
         self._shared: dict[Hashable, _SharedRead] = {}
 
-    def read(self, name: Hashable, steps: Callable[[], Steps[R]]) -> Steps[R]:
+    def read[R](self, name: Hashable, steps: Callable[[], Steps[R]]) -> Steps[R]:
         """Run ``steps``, or reuse the result of an identical read that started after this call."""
         check_fork()
         unshared = self._unshared.setdefault(name, [])

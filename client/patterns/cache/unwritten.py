@@ -13,7 +13,7 @@ its TTL. That key remains until the change has left the journal, because until t
 import logging
 import struct
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pycluster.client.errors import (
     ClusterError,
@@ -43,7 +43,7 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-EntryId: TypeAlias = tuple[int, int]
+type EntryId = tuple[int, int]
 """A change's ID in the journal, which is its stream entry ID. IDs increase over time."""
 
 _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")

@@ -7,7 +7,7 @@ value must also remain valid after the follower has applied every commit that th
 import contextlib
 import logging
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import attrs
 
@@ -45,7 +45,7 @@ class Hit:
     entry: Entry
 
 
-Results: TypeAlias = dict[Any, Result]
+type Results = dict[Any, Result]
 """A loader's result for each identifier."""
 
 

@@ -1,7 +1,7 @@
 """The application's handle for a PostgreSQL database that ``pycluster follow`` follows."""
 
 import inspect
-from typing import Any, Final, Generic, Protocol, TypeVar, cast, overload
+from typing import Any, Final, Protocol, cast, overload
 
 import anyio.to_thread
 
@@ -15,22 +15,19 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Sleep, Steps
 from pycluster.client.routing.outages import assess_failure
 
-Done_co = TypeVar("Done_co", covariant=True)
-S = TypeVar("S")
-
 MAX_LAG_MIN_MS: Final = 500
 """A shorter ``max_lag`` would expire between two of the follower's heartbeats."""
 OUTAGE_RETRY_MS: Final = 50
 
 
-class StepRunner(Protocol[Done_co]):
+class StepRunner[Done](Protocol):
     """A blocking or async cache."""
 
     @property
     def enabled(self) -> bool:
         """False if the cache is bypassed, as in tests."""
 
-    def run(self, steps: Steps[None], /) -> Done_co:
+    def run(self, steps: Steps[None], /) -> Done:
         """Run the steps. An async cache returns a coroutine."""
 
 
@@ -40,7 +37,7 @@ class DjangoCache(Protocol):
     def __contains__(self, key: str, /) -> bool: ...
 
 
-class Database(DependencySource, Generic[Done_co]):
+class Database[Done](DependencySource):
     """A PostgreSQL database whose changes invalidate cached values. Requires ``pycluster follow``.
 
     A cached call that starts more than ``max_lag`` after a commit reflects that commit. While that cannot be
@@ -62,12 +59,12 @@ class Database(DependencySource, Generic[Done_co]):
     """
 
     @overload
-    def __init__(self, cache: StepRunner[Done_co], name: str, *, max_lag: Duration = 2) -> None: ...
+    def __init__(self, cache: StepRunner[Done], name: str, *, max_lag: Duration = 2) -> None: ...
     @overload
     def __init__(self: Database[None], cache: DjangoCache, name: str, *, max_lag: Duration = 2) -> None: ...
-    def __init__(self, cache: StepRunner[Done_co] | DjangoCache, name: str, *, max_lag: Duration = 2) -> None:
+    def __init__(self, cache: StepRunner[Done] | DjangoCache, name: str, *, max_lag: Duration = 2) -> None:
         libraries.adapt_cache(cache)
-        cache = cast("StepRunner[Done_co]", cache)
+        cache = cast("StepRunner[Done]", cache)
         if not hasattr(cache, "enabled"):
             raise UsageError(
                 f"expected a Cache, an AsyncCache or a Django cache, got a {type(cache).__name__}"
@@ -104,7 +101,7 @@ class Database(DependencySource, Generic[Done_co]):
         conditions = tuple(Condition(column, value) for column, value in equal.items())
         return Rows(self._tracker, (Selection(table, conditions),))
 
-    def watch(self, connection: S) -> S:
+    def watch[S](self, connection: S) -> S:
         """Watch the transactions of a psycopg connection or pool, blocking or async, and return it.
 
         Calls in a watched transaction bypass the cache if it may have written, or if it is REPEATABLE READ or
@@ -118,7 +115,7 @@ class Database(DependencySource, Generic[Done_co]):
         libraries.watch(connection)
         return connection
 
-    def sync(self, connection: object = None) -> Done_co:
+    def sync(self, connection: object = None) -> Done:
         """Wait until cached calls in all processes reflect everything that has been committed by now.
 
         With an :class:`AsyncCache`, await the result. The wait usually takes a few milliseconds. If the
@@ -133,9 +130,9 @@ class Database(DependencySource, Generic[Done_co]):
             UsageError: ``connection`` has uncommitted writes.
         """
         if self._is_async:
-            return cast(Done_co, self.sync_async(connection))
+            return cast(Done, self.sync_async(connection))
         if self._is_unused():
-            return cast(Done_co, None)
+            return cast(Done, None)
         if connection is not None and libraries.has_uncommitted_writes(connection):
             raise transactions.uncommitted_writes_error()
         return self._cache.run(self._wait_for_follower(self._tracker.record_commit()))

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from pycluster.client.patterns.freshness.rows import Selection
 
@@ -22,7 +22,7 @@ class Conditions(NamedTuple):
     texts: Sequence[object] = ()
 
 
-Find: TypeAlias = Callable[[], Conditions]
+type Find = Callable[[], Conditions]
 
 _announced: ContextVar[tuple[str, object, Find] | None] = ContextVar("_announced", default=None)
 

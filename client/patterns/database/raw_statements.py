@@ -5,7 +5,7 @@ import functools
 import inspect
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pycluster.client.patterns.database import statement_hooks
 from pycluster.client.patterns.database.dbapi_hooks import find_watched, is_recorded
@@ -15,7 +15,7 @@ from pycluster.client.patterns.database.transactions import contained
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
 from pycluster.client.patterns.freshness.loads import process_loads
 
-_Noted: TypeAlias = tuple[WatchedConnection, Effects] | None
+type _Noted = tuple[WatchedConnection, Effects] | None
 """The connection of a statement and its effects, if that connection is watched."""
 
 _ASYNCPG_METHODS: Final = (

@@ -8,7 +8,7 @@ import collections
 import functools
 import re
 import string
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pycluster.client.patterns.database.lookups import stored_name
 from pycluster.client.patterns.database.string_literals import ESCAPE_STRING, has_ambiguous_string
@@ -18,7 +18,7 @@ MEMOIZED_STATEMENTS_MAX: Final = 1_024
 RELATIVE_TIMES: Final = re.compile(r"(?<![a-z])(now|today|tomorrow|yesterday)(?![a-z])", re.IGNORECASE).search
 """Finds a word that PostgreSQL converts to a relative time, also in a range or an array."""
 
-Name: TypeAlias = tuple[str, str]
+type Name = tuple[str, str]
 """A qualifier, which may be empty, and a name."""
 
 

@@ -8,14 +8,13 @@ import collections
 import json
 import re
 from collections.abc import Generator, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import attrs
 
 from pycluster.client.patterns.database.references import RELATIVE_TIMES, Name, References
 
-R = TypeVar("R")
-Queries: TypeAlias = Generator[str, Any, R]
+type Queries[R] = Generator[str, Any, R]
 """Yields SQL queries, and receives the single value of each."""
 
 LEVELS_MAX: Final = 16

@@ -11,7 +11,7 @@ import json
 import logging
 import time
 from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple
 
 import attrs
 
@@ -43,7 +43,6 @@ from pycluster.client.patterns.steps.steps import Steps
 
 log = logging.getLogger(__name__)
 
-R = TypeVar("R")
 
 SHAPES_MAX: Final = 1_024
 UNCONFIRMED_SHAPE_TTL_NS: Final = 60_000_000_000
@@ -64,7 +63,7 @@ class CacheCall(NamedTuple):
     steps: Steps[Any]
 
 
-Actions: TypeAlias = Generator[str | CacheCall | None, Any, R]
+type Actions[R] = Generator[str | CacheCall | None, Any, R]
 """Yields what the hook must do: run SQL, call the cache, or for None, run the application's statement."""
 
 
@@ -112,7 +111,7 @@ def track(
     return None
 
 
-def in_savepoint(watched: WatchedConnection, queries: Queries[R]) -> Actions[R]:
+def in_savepoint[R](watched: WatchedConnection, queries: Queries[R]) -> Actions[R]:
     """Run queries on the application's connection. A failure does not abort its transaction."""
     has_savepoint = False
     try:

@@ -12,7 +12,7 @@ import time
 import weakref
 from collections.abc import Callable, Hashable, Mapping
 from contextvars import ContextVar
-from typing import Any, Final, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Final
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache import holders
@@ -27,10 +27,8 @@ from pycluster.client.patterns.freshness.tracker import (
 
 log = logging.getLogger(__name__)
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
-Report: TypeAlias = Callable[[], TransactionState | None]
+type Report = Callable[[], TransactionState | None]
 """Returns the state of a transaction or session, or None once it has ended."""
 
 CURRENT: Final = TransactionState.CURRENT
@@ -59,7 +57,7 @@ def hook_failed() -> None:
     record_commit()
 
 
-def contained(hook: Callable[P, R]) -> Callable[P, R | None]:
+def contained[**P, R](hook: Callable[P, R]) -> Callable[P, R | None]:
     """Make a hook that sends no query return None if it fails."""
 
     @functools.wraps(hook)

@@ -3,7 +3,7 @@
 import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from django.conf import settings as site
 from django.core.cache.backends.base import (
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from pycluster.client.cluster import Cluster
     from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
-R = TypeVar("R")
 
 _MAKE_KEY: Final = BaseCache.make_key
 
@@ -69,11 +68,11 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             "verify_hits": options.verify_hits,
         }
 
-    def run(self, steps: Steps[R]) -> R:
+    def run[R](self, steps: Steps[R]) -> R:
         """Run the steps of a pattern that is built on this cache, such as ``Database``."""
         return CLIENTS.blocking_driver(self._config).run(steps)
 
-    def _run(
+    def _run[R](
         self, key: str, steps: Steps[R], fallback: R, invalidations: int = 0, *, is_admission: bool = False
     ) -> R:
         """Run ``steps``. Return ``fallback`` if the cache is disabled, or if the cluster is unavailable and
@@ -89,7 +88,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             )
         return driver.run(steps)
 
-    async def _arun(
+    async def _arun[R](
         self, key: str, steps: Steps[R], fallback: R, invalidations: int = 0, *, is_admission: bool = False
     ) -> R:
         if not self.enabled:

@@ -3,7 +3,7 @@
 
 import datetime
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Final, Unpack
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from pycluster.client.patterns.freshness.rows import DependencySource, Rows
     from pycluster.client.patterns.steps.durations import Duration
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 CLEAR_TAG: Final = "django.clear"
 """A tag of all cached results if ``clear()`` cannot recognise the keys that KEY_FUNCTION returns."""
@@ -306,7 +304,7 @@ class ClusterCache(Backend):
 
     # The methods that correspond to those of `Cache`.
 
-    def cached(
+    def cached[**P, R](
         self,
         ttl: Duration,
         *,

@@ -3,7 +3,7 @@
 import functools
 import inspect
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, overload
+from typing import Any, Concatenate, Self, overload
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db.models.query import QuerySet, RawQuerySet
@@ -25,15 +25,10 @@ from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows
 from pycluster.client.patterns.steps.durations import Duration
 
-P = ParamSpec("P")
-Q = ParamSpec("Q")
-R = TypeVar("R")
-S = TypeVar("S")
-
 _registries: dict[tuple[str, str], FunctionRegistry] = {}
 
 
-def make_decorator(
+def make_decorator[**P, R](
     backend: Backend,
     ttl: Duration,
     key: str | None,
@@ -57,7 +52,7 @@ def make_decorator(
     return decorate
 
 
-class DjangoCached(DecoratedFunction, Generic[P, R]):
+class DjangoCached[**P, R](DecoratedFunction):
     """A function whose results are stored in a Django cache. All threads use the backend that created it."""
 
     def __init__(self, backend: Backend, site: CachedFunction, is_async: bool) -> None:
@@ -106,7 +101,9 @@ class DjangoCached(DecoratedFunction, Generic[P, R]):
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...
     @overload
-    def __get__(self: DjangoCached[Concatenate[S, Q], R], instance: S, owner: type) -> DjangoCached[Q, R]: ...
+    def __get__[S, **Q](
+        self: DjangoCached[Concatenate[S, Q], R], instance: S, owner: type
+    ) -> DjangoCached[Q, R]: ...
     def __get__(self, instance: Any, owner: type) -> Any:
         if instance is None:
             return self

@@ -10,7 +10,7 @@ import asyncio
 import json
 import weakref
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
@@ -25,9 +25,8 @@ if TYPE_CHECKING:
     from pycluster.client.patterns.steps.async_driver import AsyncDriver
     from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
-D = TypeVar("D")
-_LoopReference: TypeAlias = weakref.ref[asyncio.AbstractEventLoop]
-NearFactory: TypeAlias = Callable[[Any], Any] | None
+type _LoopReference = weakref.ref[asyncio.AbstractEventLoop]
+type NearFactory = Callable[[Any], Any] | None
 """Takes a client, and returns the ``near`` argument of its read-through cache."""
 
 
@@ -87,7 +86,7 @@ class Clients:
 
         return self._add(self._async, AsyncDriver, AsyncCluster, config)
 
-    def _add(
+    def _add[D](
         self, drivers: dict[str, D], make_driver: Callable[[Any], D], kind: Any, config: ClientConfig
     ) -> D:
         check_fork()

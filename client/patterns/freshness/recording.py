@@ -5,7 +5,7 @@ misses therefore deletes the tag afterwards, which invalidates the value.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -29,9 +29,9 @@ from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import SendAll, Steps
 from pycluster.client.patterns.steps.versions import create_versions
 
-Keys: TypeAlias = Mapping[int, Sequence[bytes]]
+type Keys = Mapping[int, Sequence[bytes]]
 """The keys of tags, by partition."""
-Versions: TypeAlias = dict[bytes, bytes]
+type Versions = dict[bytes, bytes]
 """The version of each tag and the generation of each lease, by key."""
 
 ROW_TAGS_MAX: Final = 200
@@ -117,7 +117,8 @@ class Recording(Load):
         writes = create_versions([key for check in checks for key in check.keys[1:]], ttl_ms)
         replies = yield SendAll([*writes, *(check.command for check in checks)])
         raise_errors(replies)
-        versions, has_waited = Versions(), False
+        versions: Versions = {}
+        has_waited = False
         for check, (lease, *found) in zip(checks, replies[len(writes) :], strict=True):
             if check.is_fresh(lease):
                 versions[check.keys[0]] = lease[LEASE_GENERATION_OFFSET:LEASE_TIME_OFFSET]

@@ -7,7 +7,7 @@ only for the tags that it was stored with, and each load verifies those tags.
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 
@@ -16,7 +16,7 @@ from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request, write_request
 
-Resolution: TypeAlias = Mapping[str, Sequence[str]]
+type Resolution = Mapping[str, Sequence[str]]
 """Maps each name in a value's dependencies to the full names of the tables that it resolves to."""
 
 HINT_TTL_MIN_MS: Final = 60_000

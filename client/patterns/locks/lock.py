@@ -4,7 +4,7 @@ import logging
 import types
 import weakref
 from collections.abc import Callable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import anyio
 
@@ -24,7 +24,6 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 RENEWALS_PER_TTL: Final = 3
 ACQUIRE_TIMEOUT_DEFAULT_S: Final = 10.0
@@ -48,7 +47,7 @@ class _ExitDescriptor:
         return method
 
 
-def _track_block(function: F) -> F:
+def _track_block[F: Callable[..., Any]](function: F) -> F:
     return cast(F, _ExitDescriptor(function))
 
 

@@ -8,7 +8,7 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import attrs
 
@@ -32,8 +32,8 @@ STALENESS_BOUND_DEFAULT_S: Final = 5.0
 RECONNECT_DELAY_MS: Final = 250
 NS_PER_MS: Final = 1_000_000
 
-Client: TypeAlias = "Cluster[Any] | AsyncCluster[Any]"
-Decode: TypeAlias = Callable[[Sequence[Any]], tuple[Callable[[], Any], int | None] | None]
+type Client = Cluster[Any] | AsyncCluster[Any]
+type Decode = Callable[[Sequence[Any]], tuple[Callable[[], Any], int | None] | None]
 """Takes the values of several keys. Returns a factory for the result and the result's validity in ms, or None
 if the result is uncacheable.
 """

@@ -6,7 +6,7 @@ import socket
 import threading
 import weakref
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import attrs
 
@@ -27,9 +27,9 @@ log = logging.getLogger(__name__)
 HEARTBEATS_PER_STALENESS_BOUND: Final = 4
 QUEUED_READS_MAX: Final = 256
 
-Command: TypeAlias = tuple[str, str]
+type Command = tuple[str, str]
 """A command's name and its key."""
-OnReplies: TypeAlias = Callable[[Sequence[Any]], None]
+type OnReplies = Callable[[Sequence[Any]], None]
 
 
 class TrackingConnection:

@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.patterns.cache.counts import CacheCounters
@@ -19,8 +19,6 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.serializers import JSON, Codec, Serializer, resolve_serializer
-
-R = TypeVar("R")
 
 
 class AsyncSemanticCache:
@@ -59,7 +57,7 @@ class AsyncSemanticCache:
         self._outage = OutagePolicy.from_mode(cluster, "allow")
         self.counts = CacheCounters()
 
-    async def get_or_compute(
+    async def get_or_compute[R](
         self,
         prompt: str,
         compute: Callable[[], Awaitable[R]],
@@ -174,7 +172,7 @@ class AsyncSemanticCache:
             embedding = await embedding
         return pack_embedding(embedding)
 
-    async def _run_unless_outage(self, key: str, steps: Steps[R | None]) -> R | None:
+    async def _run_unless_outage[R](self, key: str, steps: Steps[R | None]) -> R | None:
         return await self._driver.run(self._outage.run_with_fallback(key, steps, lambda _allowed: None))
 
     def _resolve_ttl_ms(self, ttl: Duration | None) -> int:

@@ -16,7 +16,7 @@ import math
 import struct
 from collections.abc import Awaitable, Callable, Iterable
 from itertools import pairwise
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import attrs
 
@@ -34,9 +34,9 @@ from pycluster.runtime import clock
 
 log: Final = logging.getLogger(__name__)
 
-Embedder: TypeAlias = Callable[[str], Iterable[float]]
-AsyncEmbedder: TypeAlias = Callable[[str], Awaitable[Iterable[float]] | Iterable[float]]
-Algorithm: TypeAlias = Literal["FLAT", "HNSW"]
+type Embedder = Callable[[str], Iterable[float]]
+type AsyncEmbedder = Callable[[str], Awaitable[Iterable[float]] | Iterable[float]]
+type Algorithm = Literal["FLAT", "HNSW"]
 
 DELETE_BATCH_KEYS: Final = 1_000
 BACKFILL_POLL_MS: Final = 50

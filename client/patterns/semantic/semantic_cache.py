@@ -2,7 +2,7 @@
 """The blocking semantic cache."""
 
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.patterns.cache.counts import CacheCounters
@@ -19,8 +19,6 @@ from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.serializers import JSON, Codec, Serializer, resolve_serializer
-
-R = TypeVar("R")
 
 
 class SemanticCache:
@@ -59,7 +57,7 @@ class SemanticCache:
         self._outage = OutagePolicy.from_mode(cluster, "allow")
         self.counts = CacheCounters()
 
-    def get_or_compute(
+    def get_or_compute[R](
         self,
         prompt: str,
         compute: Callable[[], R],
@@ -166,7 +164,7 @@ class SemanticCache:
         embedding = self._embed(prompt)
         return pack_embedding(embedding)
 
-    def _run_unless_outage(self, key: str, steps: Steps[R | None]) -> R | None:
+    def _run_unless_outage[R](self, key: str, steps: Steps[R | None]) -> R | None:
         return self._driver.run(self._outage.run_with_fallback(key, steps, lambda _allowed: None))
 
     def _resolve_ttl_ms(self, ttl: Duration | None) -> int:

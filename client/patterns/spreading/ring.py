@@ -4,18 +4,16 @@ import hashlib
 import struct
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from pycluster.client.errors import UsageError
-
-N = TypeVar("N")
 
 POINTS_PER_NODE: Final = 150
 _RING_SIZE: Final = 2**64
 _unpack_probes: Final = struct.Struct(">3Q").unpack
 
 
-class Ring(Generic[N]):
+class Ring[N]:
     """An immutable consistent hash ring. A key belongs to the next node clockwise.
 
     Each key is hashed to three probes, and the probe closest to a node wins (multi-probe consistent hashing).

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import anyio
 from anyio.abc import TaskGroup
@@ -32,7 +32,6 @@ from pycluster.client.routing.outages import assess_failure
 
 log = logging.getLogger(__name__)
 
-R = TypeVar("R")
 
 CLEANUP_RETRY_BUDGET: Final = NORMAL_BUDGET
 """The time limit for cleanup commands of a cancelled task."""
@@ -52,7 +51,7 @@ class AsyncDriver:
         self.waiters = waiters_of(client, lambda: Waiters(anyio.Event, client.options, running_loop))
         self._tasks: TaskGroup | None = None
 
-    async def run(
+    async def run[R](
         self,
         steps: Steps[R],
         loader: Callable[[], Awaitable[Any]] | None = None,

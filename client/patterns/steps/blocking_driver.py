@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.connections.gevent_support import ThreadEvent, has_green_threads
@@ -29,8 +29,6 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget
 from pycluster.client.routing.outages import assess_failure
 
-R = TypeVar("R")
-
 BACKGROUND_THREADS: Final = 4
 BACKGROUND_JOBS_MAX: Final = 64
 """Maximum number of pending background jobs. Beyond that, callers do the work themselves."""
@@ -54,7 +52,7 @@ class BlockingDriver:
         self._has_green_threads = False
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
 
-    def run(
+    def run[R](
         self, steps: Steps[R], loader: Callable[[], Any] | None = None, hurry: RetryBudget | None = None
     ) -> R:
         """Run ``steps`` to completion and return their result.

@@ -1,11 +1,11 @@
 """Duration arguments: seconds, as in Redis TTLs, or a timedelta."""
 
 from datetime import timedelta
-from typing import Final, TypeAlias
+from typing import Final
 
 from pycluster.client.errors import UsageError
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 """Seconds, or a timedelta."""
 
 SECONDS_MAX: Final = 10**11

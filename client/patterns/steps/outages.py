@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Final, Literal, get_args
 
 import attrs
 
@@ -20,12 +20,11 @@ if TYPE_CHECKING:
 
 log: Final = logging.getLogger(__name__)
 
-InOutage: TypeAlias = Literal["raise", "allow", "refuse"]
+type InOutage = Literal["raise", "allow", "refuse"]
 """The behaviour during an outage: raise the error, fail open, or fail closed."""
 
-AnyCluster: TypeAlias = "Cluster[Any] | AsyncCluster[Any]"
+type AnyCluster = Cluster[Any] | AsyncCluster[Any]
 
-R = TypeVar("R")
 
 _RESULT_TYPES: Final = frozenset({bytes, str, int, list, type(None)})
 _SKIPPED: Final = "CLUSTERDOWN the command was not sent, because its shard is unavailable"
@@ -95,11 +94,13 @@ class OutagePolicy:
     @classmethod
     def from_mode(cls, client: AnyCluster, mode: InOutage) -> OutagePolicy:
         """Validate the ``outage`` setting. Raises UsageError."""
-        if mode not in get_args(InOutage):
-            raise UsageError(f"invalid outage {mode!r}; expected one of {', '.join(get_args(InOutage))}")
+        if mode not in get_args(InOutage.__value__):
+            raise UsageError(
+                f"invalid outage {mode!r}; expected one of {', '.join(get_args(InOutage.__value__))}"
+            )
         return cls(client.breaker, mode)
 
-    def run_with_fallback(
+    def run_with_fallback[R](
         self,
         key: str,
         steps: Steps[R],
@@ -134,7 +135,7 @@ class OutagePolicy:
             record_dropped(invalidations, cause)
         return fallback(self.mode == "allow")
 
-    def run_fail_fast(self, key: str, steps: Steps[R]) -> Steps[R]:
+    def run_fail_fast[R](self, key: str, steps: Steps[R]) -> Steps[R]:
         """Run ``steps`` with fail-fast limits, except in "raise" mode. Errors are always raised."""
         if self.mode == "raise":
             return (yield from steps)

@@ -10,7 +10,7 @@ import logging
 import threading
 import weakref
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import attrs
 
@@ -21,7 +21,6 @@ from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 TICK_MS: Final = 100
 """The scheduler's longest sleep. A job that is due later than this needs no wakeup."""
@@ -55,7 +54,7 @@ class Renewer:
         self._lock = threading.Lock()  # held by the scheduler, which exits if the lock is replaced
         self._wakeup, self._is_green = ThreadEvent(), has_green_threads()
 
-    def start(
+    def start[T](
         self, owner: T, renew: Callable[[T], object], interval_ms: int, first_ms: int | None = None
     ) -> None:
         """Call ``renew(owner)`` every ``interval_ms``, until :meth:`stop` or until ``owner`` is garbage.

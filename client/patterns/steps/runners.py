@@ -4,12 +4,10 @@ import asyncio
 import concurrent.futures
 import contextvars
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from pycluster.client.connections.event_loop import asyncio_loop, make_loop_check, running_loop
 from pycluster.client.patterns.steps.steps import Steps
-
-R = TypeVar("R")
 
 LOOP_TIMEOUT_S: Final = 1.0
 """How long a thread waits for the event loop, which may itself be waiting for the thread."""
@@ -22,10 +20,10 @@ class LoopUnavailableError(Exception):
 class Runner(Protocol):
     """Runs steps with a cache's client. Both methods raise ClusterError and LoopUnavailableError."""
 
-    def run(self, steps: Steps[R], /) -> R:
+    def run[R](self, steps: Steps[R], /) -> R:
         """Run the steps from blocking code."""
 
-    async def run_async(self, steps: Steps[R], /) -> R:
+    async def run_async[R](self, steps: Steps[R], /) -> R:
         """Run the steps from async code."""
 
 
@@ -35,11 +33,11 @@ class BlockingRunner:
     def __init__(self, run: Callable[[Steps[Any]], Any]) -> None:
         self._run = run
 
-    def run(self, steps: Steps[R], /) -> R:
+    def run[R](self, steps: Steps[R], /) -> R:
         result: R = self._run(steps)
         return result
 
-    async def run_async(self, steps: Steps[R], /) -> R:
+    async def run_async[R](self, steps: Steps[R], /) -> R:
         return self.run(steps)
 
 
@@ -50,7 +48,7 @@ class LoopRunner:
         self._run, self._loop, self._is_in_loop = run, running_loop(), make_loop_check()
         self._is_asyncio = asyncio_loop() is not None
 
-    def run(self, steps: Steps[R], /) -> R:
+    def run[R](self, steps: Steps[R], /) -> R:
         if self._is_in_loop():
             raise LoopUnavailableError("its async loader has run a blocking query in the event loop")
         future = concurrent.futures.Future[R]()
@@ -67,7 +65,7 @@ class LoopRunner:
         except (RuntimeError, TimeoutError) as exc:
             raise LoopUnavailableError("the event loop was blocked while a thread ran its query") from exc
 
-    async def run_async(self, steps: Steps[R], /) -> R:
+    async def run_async[R](self, steps: Steps[R], /) -> R:
         result: R = await self._run(steps) if self._is_in_loop() else self.run(steps)
         return result
 

@@ -5,7 +5,7 @@ never does I/O or waits, so a test can simulate the cluster and control every re
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import attrs
 
@@ -13,8 +13,6 @@ from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import RetryBudget
-
-R = TypeVar("R")
 
 
 # Steps are never mutated, but they are not frozen: every call creates some, and frozen classes are slower to
@@ -103,8 +101,8 @@ class RunInBackground:
     steps: Callable[[], Generator[Any, Any, Any]]
 
 
-Step: TypeAlias = Send | SendAll | CallLoader | WaitForEvent | Sleep | RunInBackground
-Steps: TypeAlias = Generator[Step, Any, R]
+type Step = Send | SendAll | CallLoader | WaitForEvent | Sleep | RunInBackground
+type Steps[R] = Generator[Step, Any, R]
 
 
 def read_request(*args: Argument) -> Request[Any]:

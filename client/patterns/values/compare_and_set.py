@@ -76,7 +76,9 @@ class CompareAndSet:
     ) -> Steps[list[Any]]:
         """Apply ``swaps``, pipeline ``extra_requests`` after them, and return all replies."""
         scripted = [self._prefers_script(swap) for swap in swaps]
-        replies: list[Any] = yield SendAll([*map(_request, swaps, scripted), *extra_requests], cleanup)
+        replies: list[Any] = yield SendAll(
+            [*map(_request, swaps, scripted, strict=True), *extra_requests], cleanup
+        )
         if refused := [at for at, one in enumerate(scripted) if self._record_refusal(replies[at], one)]:
             retries = [_request(swaps[at], not scripted[at]) for at in refused]
             retried = yield SendAll([*retries, *extra_requests], cleanup)

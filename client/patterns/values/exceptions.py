@@ -9,11 +9,9 @@ import json
 import sys
 import types
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pycluster.client.patterns.values.serializers import MSGPACK_EXTENSION_TYPES
-
-T = TypeVar("T")
 
 _JSON_SCALAR_TYPES: Final = (str, int, float, bool, type(None))
 _TYPE_PREFIX: Final = "\0"
@@ -95,7 +93,7 @@ def _slot_attributes(kind: type) -> dict[str, Any]:
     }
 
 
-def _find_loaded_class(module: str, name: str, base: type[T]) -> type[T]:
+def _find_loaded_class[T](module: str, name: str, base: type[T]) -> type[T]:
     """Find a class in an already imported module. Raises LookupError."""
     found: Any = sys.modules.get(module)
     for part in name.split("."):

@@ -17,7 +17,7 @@ import types
 import typing
 import uuid
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import attrs
 
@@ -27,7 +27,7 @@ from pycluster.client.patterns.values.annotations import UnresolvedAnnotationErr
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 from pycluster.client.patterns.values.times import format_datetime, format_time, parse_datetime
 
-Change: TypeAlias = Callable[[Any], Any]
+type Change = Callable[[Any], Any]
 
 
 @attrs.frozen

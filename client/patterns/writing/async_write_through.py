@@ -2,14 +2,12 @@
 
 import functools
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, Generic, TypedDict, TypeVar
+from typing import Final, TypedDict
 
 from pycluster.client.patterns.cache.async_cache import AsyncCache
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet
 from pycluster.client.patterns.writing.write_through_steps import write_through
-
-V = TypeVar("V")
 
 SAVE_TIMEOUT_DEFAULT_S: Final = 10.0
 
@@ -26,7 +24,7 @@ def _parse_durations(ttl: Duration, save_timeout: Duration) -> _DurationArgs:
     }
 
 
-class AsyncWriteThrough(Generic[V]):
+class AsyncWriteThrough[V]:
     """Saves values to a database and then stores them in the cache.
 
     Readers of a key wait while its value is being saved. If two writers save the same key concurrently, their

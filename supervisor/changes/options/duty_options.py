@@ -1,7 +1,7 @@
 """The `up` options for scheduled backups and the follower. No I/O."""
 
 from collections.abc import Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import attrs
 
@@ -17,11 +17,9 @@ from pycluster.supervisor.directory.duties import BACKUPS
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 
-T = TypeVar("T")
-
 
 @attrs.frozen
-class DutyChange(Generic[T]):
+class DutyChange[T]:
     """The effect of the options of one duty.
 
     Attributes:

@@ -6,7 +6,6 @@ hold: its settings and, if there is no other host, its ports and duties.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 import attrs
 
@@ -29,7 +28,6 @@ from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.configuration.user_history import USER_OPTIONS
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER, Duty
 
-T = TypeVar("T")
 _BACKUP_OPTIONS = {BACKUP_INTERVAL: "--backup-every", BACKUP_COUNT: "--backup-keep"}
 _DUTY_OPTIONS = {BACKUPS: "--backup-dir and the backup schedule", FOLLOWER: "the follower's options"}
 _SETTING_PAIRS = ({"consistency", "ack-replicas"}, {"save", "appendonly"})
@@ -136,7 +134,7 @@ class StartReview:
                 return attrs.evolve(options, settings=settings)
         return options
 
-    def filter_duty(
+    def filter_duty[T](
         self, kind: str, change: DutyChange[T] | None, with_facts: Callable[[T, Facts], T]
     ) -> DutyChange[T] | None:
         """Return `change` with current facts in place of outdated ones; None if all of it is outdated."""

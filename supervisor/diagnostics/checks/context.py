@@ -3,7 +3,6 @@
 import shlex
 from collections.abc import Mapping
 from functools import cached_property
-from typing import TypeAlias
 
 import attrs
 
@@ -22,7 +21,7 @@ from pycluster.supervisor.hints import program_name, url_host
 from pycluster.supervisor.monitoring.node_info import NodeInfo
 from pycluster.supervisor.wording import join_with_and
 
-Users: TypeAlias = frozenset[str]
+type Users = frozenset[str]
 """The lines of ACL LIST."""
 ISOLATION = "isolation"
 """Stands for this host's lost bus connections in `Finding.explains` and `Finding.symptom_of`."""

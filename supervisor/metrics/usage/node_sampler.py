@@ -1,7 +1,7 @@
 """Reads samples from one node with `HOTKEYS SAMPLE`."""
 
 import math
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple
 
 import attrs
 import trio
@@ -11,7 +11,7 @@ from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Que
 from pycluster.supervisor.monitoring.connections.node_connection import NodeConnection
 from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, Target, reply_to_dict
 
-Source: TypeAlias = Literal["RANDOM", "SCAN", "LARGEST", "READS", "EVICTIONS"]
+type Source = Literal["RANDOM", "SCAN", "LARGEST", "READS", "EVICTIONS"]
 
 NAME_BYTES_MAX = 512
 """Nodes truncate longer names to this length."""

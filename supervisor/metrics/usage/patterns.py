@@ -10,7 +10,6 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
-from typing import TypeAlias
 
 OTHER_KEYS = "*"
 """The pattern of the names that share no token with enough other names."""
@@ -38,7 +37,7 @@ _NOT_A_WORD = re.compile(r"""[0-9*?'"(),\[]""")
 _VERSION = re.compile(r"\d\d?:|[^\d*?'\"(,][^*?'\"(,]{0,15}[:/|._-]|[A-Za-z]{1,15}\d\d?")
 _STEM_START = re.compile(r"[A-Za-z]{3}(?=[A-Za-z0-9]+[^A-Za-z0-9]?$)|[g-zG-Z][A-Za-z]?(?=\d+\D?$)")
 
-_Name: TypeAlias = tuple[str, Iterator[str]]
+type _Name = tuple[str, Iterator[str]]
 """A name and its remaining tokens."""
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -19,8 +19,6 @@ from pycluster.supervisor.directory.layout import BUS_PID_NAME, ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.connections.hang_detection import CHECK_INTERVAL_MS, watch_process
-
-A = TypeVar("A")
 
 SUSPENDED_MS_MAX = 1_000
 UNRESPONSIVE_MS_MAX = 5_000
@@ -74,7 +72,7 @@ async def query_bus_status(
     return await query_bus(socket, BusStatusRequest(with_nodes=with_nodes), BusStatus, timeout_s=timeout_s)
 
 
-def try_query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A | None:
+def try_query_bus[A](socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A | None:
     """Blocking version of `query_bus` that returns None if the bus does not respond."""
     try:
         return trio.run(partial(query_bus, socket, request, kind, timeout_s=timeout_s))
@@ -82,7 +80,7 @@ def try_query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: fl
         return None
 
 
-async def request_bus(directory: ClusterDirectory, request: object, kind: type[A], timeout_s: float) -> A:
+async def request_bus[A](directory: ClusterDirectory, request: object, kind: type[A], timeout_s: float) -> A:
     """Like `query_bus`, but raise a `SupervisorError` for the user if the bus does not respond."""
     try:
         return await query_bus(directory.bus_socket, request, kind, timeout_s=timeout_s)
@@ -90,7 +88,7 @@ async def request_bus(directory: ClusterDirectory, request: object, kind: type[A
         raise SupervisorError(f"the bus is not responding: {exc}") from exc
 
 
-async def query_hosts(
+async def query_hosts[A](
     socket: Path, requests: Iterable[HostRequest], kind: type[A], timeout_s: float = HOST_TIMEOUT_S
 ) -> dict[str, A]:
     """Send concurrent requests through the local bus. Return the replies that it delivers, by host id."""
@@ -106,7 +104,7 @@ async def query_hosts(
     return replies
 
 
-async def query_bus(socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:
+async def query_bus[A](socket: Path, request: object, kind: type[A], *, timeout_s: float) -> A:
     """Send a request to the bus. Raises `BusUnresponsiveError` on timeout or if the reply is not of type
     `kind`.
 

@@ -5,7 +5,7 @@ An exchange raises `OSError` for any transport failure, including a reply that i
 
 import socket
 from collections.abc import Callable, Generator, Mapping, Sequence
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING
 
 import attrs
 import hiredis
@@ -16,12 +16,11 @@ from pycluster.runtime.parsing.info import PARSE_ERRORS
 if TYPE_CHECKING:
     import trio
 
-T = TypeVar("T")
 
-Exchange: TypeAlias = Generator[bytes, bytes, T]
+type Exchange[T] = Generator[bytes, bytes, T]
 """A generator that yields bytes to send (possibly none), is sent the next received bytes, and returns `T`."""
-Command: TypeAlias = tuple[str, ...]
-Replies: TypeAlias = Mapping[Command, object]
+type Command = tuple[str, ...]
+type Replies = Mapping[Command, object]
 """The reply to each command of a query, with error replies as values."""
 
 RECEIVE_BYTES = 64 * 1024
@@ -35,7 +34,7 @@ class ProbeError(Exception):
 
 
 @attrs.frozen
-class Query(Generic[T]):
+class Query[T]:
     """A pipeline of commands, and the parser for its replies, which may raise `ProbeError`.
 
     `text_errors` is the error handler for invalid UTF-8, as in `codecs.decode`.
@@ -114,7 +113,7 @@ def log_in_blocking(connection: socket.socket, secret: str) -> None:
     run_exchange_blocking(connection, log_in(secret))
 
 
-async def run_exchange(stream: trio.abc.Stream, exchange: Exchange[T]) -> T:
+async def run_exchange[T](stream: trio.abc.Stream, exchange: Exchange[T]) -> T:
     """Run an exchange on a trio stream and return its result. Raises `OSError`."""
     import trio
 
@@ -131,7 +130,7 @@ async def run_exchange(stream: trio.abc.Stream, exchange: Exchange[T]) -> T:
         return result
 
 
-def run_exchange_blocking(connection: socket.socket, exchange: Exchange[T]) -> T:
+def run_exchange_blocking[T](connection: socket.socket, exchange: Exchange[T]) -> T:
     """Blocking version of `run_exchange`."""
     try:
         to_send = next(exchange)

@@ -1,15 +1,12 @@
 """A persistent connection to a node, so that frequent polling does not have to authenticate each time."""
 
 from functools import partial
-from typing import TypeVar
 
 import attrs
 import trio
 
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query, log_in, run_exchange
 from pycluster.supervisor.monitoring.connections.probe import Target
-
-T = TypeVar("T")
 
 
 @attrs.define
@@ -20,7 +17,7 @@ class NodeConnection:
     _stream: trio.abc.Stream | None = attrs.field(default=None, init=False)
     _lock: trio.Lock = attrs.field(factory=trio.Lock, init=False)
 
-    async def query(self, query: Query[T], *, timeout_s: float, keep_open: bool = True) -> T:
+    async def query[T](self, query: Query[T], *, timeout_s: float, keep_open: bool = True) -> T:
         """Run a query. Raises `ProbeError` if there is no valid reply within `timeout_s`."""
         with trio.move_on_after(timeout_s):
             async with self._lock:
@@ -36,7 +33,7 @@ class NodeConnection:
         async with self._lock:
             await self._disconnect()
 
-    async def _query(self, query: Query[T]) -> T:
+    async def _query[T](self, query: Query[T]) -> T:
         new_exchange = partial(query.exchange, is_plain=self.target.is_plain)
         try:
             if self._stream is not None:

@@ -3,7 +3,7 @@
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 import attrs
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from pycluster.runtime.certificates import TlsFiles
 
-T = TypeVar("T")
 
 # A node that does not reply within this time is busy or suspended.
 PROBE_TIMEOUT_S = 2.0
@@ -106,7 +105,7 @@ def client_options(config: ClusterConfig) -> dict[str, Any]:
     return {**login, **({"ssl_context": tls.context(server_side=False)} if tls else {})}
 
 
-def query_blocking(target: Target, query: Query[T], *, timeout_s: float = PROBE_TIMEOUT_S) -> T:
+def query_blocking[T](target: Target, query: Query[T], *, timeout_s: float = PROBE_TIMEOUT_S) -> T:
     """Run a query on a new connection, with a timeout per socket operation. Raises `ProbeError`."""
     try:
         return _run(target, query.exchange(is_plain=target.is_plain), timeout_s)
@@ -124,13 +123,13 @@ def execute(
     return _run(target, exchange, timeout_s)
 
 
-def map_concurrently(request: Callable[..., T], *arguments: Iterable[Any]) -> list[T]:
+def map_concurrently[T](request: Callable[..., T], *arguments: Iterable[Any]) -> list[T]:
     """Like `map`, but in threads, so that the timeouts of several hung nodes do not add up. Blocks."""
     with ThreadPoolExecutor(CONCURRENT_PROBES_MAX) as pool:
         return list(pool.map(request, *arguments))
 
 
-def _run(target: Target, exchange: Exchange[T], timeout_s: float) -> T:
+def _run[T](target: Target, exchange: Exchange[T], timeout_s: float) -> T:
     with target.connect() as connection:
         connection.settimeout(timeout_s)
         log_in_blocking(connection, target.secret)

@@ -3,7 +3,6 @@
 import shutil
 import sys
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeAlias, TypeVar
 
 import attrs
 
@@ -11,14 +10,12 @@ from pycluster.runtime import clock
 from pycluster.supervisor.configuration.compression import format_ratio
 from pycluster.supervisor.monitoring.report.report import NodeReport
 
-Row = TypeVar("Row")
-
 # Slot ranges that are longer than this are shown as a count.
 SLOT_TEXT_LENGTH_MAX = 24
 
 
 @attrs.frozen
-class Column(Generic[Row]):
+class Column[Row]:
     """A column's title and cell formatter.
 
     If the table is too wide, columns with a `drop_priority` above 0 are dropped, highest first.
@@ -86,7 +83,7 @@ def _format_duration(seconds: float) -> str:
     return f"{minutes}m {seconds}s" if minutes else f"{seconds}s"
 
 
-NodeColumns: TypeAlias = tuple[Column[NodeReport], ...]
+type NodeColumns = tuple[Column[NodeReport], ...]
 COLUMNS: NodeColumns = (
     Column("port", lambda node: node.name),
     Column("role", _format_role),
@@ -120,7 +117,7 @@ USAGE_COLUMNS: NodeColumns = (
 INITIAL_WIDTHS = (5, 16, 11, 7, 8)
 
 
-def table_lines(nodes: Sequence[Row], columns: Sequence[Column[Row]], *, width: int | None) -> list[str]:
+def table_lines[Row](nodes: Sequence[Row], columns: Sequence[Column[Row]], *, width: int | None) -> list[str]:
     """Format the header and rows as aligned lines, with the columns that `fit_columns` selects."""
     chosen = fit_columns(columns, nodes, width=width)
     rows = [
@@ -131,7 +128,7 @@ def table_lines(nodes: Sequence[Row], columns: Sequence[Column[Row]], *, width: 
     return [format_row(row, widths) for row in rows]
 
 
-def fit_columns(
+def fit_columns[Row](
     columns: Sequence[Column[Row]], nodes: Sequence[Row], *, width: int | None
 ) -> tuple[Column[Row], ...]:
     """Select the columns that fit in `width` characters, always keeping the mandatory ones. None

@@ -7,7 +7,7 @@ from pycluster.bench.runners.structures import _member_bytes, _remove_commands, 
 from pycluster.bench.servers import running_server, server_kind
 from pycluster.bench.wire import Connection, encode
 
-STRUCTURES: tuple[Structure, ...] = get_args(Structure)
+STRUCTURES: tuple[Structure, ...] = get_args(Structure.__value__)
 
 
 @pytest.mark.parametrize("structure", STRUCTURES)

@@ -57,6 +57,8 @@ def _import_sources(module_name: str, module: ast.Module) -> dict[str, str]:
     for node in module.body:
         if isinstance(node, ast.ImportFrom) and node.module:
             found |= {alias.name: node.module for alias in node.names}
+        elif isinstance(node, ast.TypeAlias):
+            found[node.name.id] = module_name
         elif isinstance(node, (ast.Assign, ast.AnnAssign)):
             targets = node.targets if isinstance(node, ast.Assign) else [node.target]
             found |= {target.id: module_name for target in targets if isinstance(target, ast.Name)}
@@ -117,11 +119,7 @@ def _methods(family: ast.ClassDef, flavour: str) -> Iterator[str]:
 
 def source() -> str:
     """Return the unformatted contents of `methods.pyi`."""
-    origins: dict[str, str] = {
-        "V": "pycluster.client.protocol.request",
-        "Queued": "pycluster.client.pipelines.queue",
-    }
-    origins |= {"overload": "typing", "Generic": "typing"}
+    origins = {"Queued": "pycluster.client.pipelines.queue", "overload": "typing"}
     classes, bases = [], []
     for module_name, module in _families():
         origins |= _import_sources(module_name, module)
@@ -131,11 +129,11 @@ def source() -> str:
                 for flavour in FLAVOURS:
                     body = "\n".join(_methods(family, flavour))
                     indented = "\n".join(f"    {line}" for line in body.splitlines())
-                    classes.append(f"class _{flavour}{family.name}(Generic[V]):\n{indented}\n")
+                    classes.append(f"class _{flavour}{family.name}[V: (bytes, str)]:\n{indented}\n")
     for flavour in FLAVOURS:
         base_list = ", ".join(f"_{flavour}{base}[V]" for base in bases if base not in NAMESPACES.values())
         classes.append(
-            f"class {flavour}Commands({base_list}, Generic[V]):\n    scripts: dict[str, Argument]\n"
+            f"class {flavour}Commands[V: (bytes, str)]({base_list}):\n    scripts: dict[str, Argument]\n"
             + "".join(_namespace_methods(flavour))
         )
     text = "\n".join(classes)

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 import attrs
@@ -26,8 +26,6 @@ from pycluster.cluster.messages.local import (
 )
 from pycluster.cluster.view import ClusterView
 from pycluster.runtime.frames import FrameStream
-
-M = TypeVar("M")
 
 NODE_PIDS: list[int] = []
 VIEWS: WeakKeyDictionary[FrameStream, CachedView] = WeakKeyDictionary()
@@ -67,7 +65,7 @@ async def join(
     return frames, welcome.view
 
 
-async def next_of(frames: FrameStream, kind: type[M]) -> M:
+async def next_of[M](frames: FrameStream, kind: type[M]) -> M:
     """Return the next message of type `kind`. Other messages are skipped, but view updates are applied."""
     while True:
         message = await receive(frames)

@@ -157,4 +157,4 @@ def test_decoding_reuses_the_records_that_are_in_memory() -> None:
     cluster_map = planned_cluster_map()
     decoded = from_plain(ClusterMap, to_plain(cluster_map), "cluster_map")
     assert decoded == cluster_map
-    assert all(map(operator.is_, decoded.members, cluster_map.members))
+    assert all(map(operator.is_, decoded.members, cluster_map.members, strict=False))

@@ -1,13 +1,11 @@
 """The commands that a pipeline has queued, and the handles to their results."""
 
 from collections.abc import Generator, Sequence
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from pycluster.client.errors import NotExecutedError, PipelineFullError
 from pycluster.client.protocol.accelerator.pure.requests import PackedRequests, pack_requests
 from pycluster.client.protocol.resp import UNANSWERED
-
-R = TypeVar("R")
 
 
 class CommandList:
@@ -60,7 +58,7 @@ class CommandList:
         return pack_requests(self.operations, self._request_type)
 
 
-class Queued(Generic[R]):
+class Queued[R]:
     """A handle to the future result of a queued command.
 
     Commands can be chained: calling a command on a handle forwards it to the pipeline.
@@ -113,7 +111,7 @@ class Queued(Generic[R]):
         return f"<queued {self.name}>" if self.outcome is UNANSWERED else f"<{self.name}: {self.outcome!r}>"
 
 
-def completed(value: R) -> Generator[Any, None, R]:
+def completed[R](value: R) -> Generator[Any, None, R]:
     """Return the iterator of an awaitable that yields ``value`` immediately."""
     return value
     yield

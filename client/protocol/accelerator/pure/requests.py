@@ -1,7 +1,7 @@
 """The storage of a request, and the encoding of a pipeline's requests."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
 from pycluster.client.protocol.command_table import (
@@ -15,15 +15,13 @@ from pycluster.client.protocol.command_table import (
 from pycluster.client.protocol.resp import Argument, encode, pack, pack_all
 from pycluster.client.slots import key_slot, plain_key_slots
 
-R = TypeVar("R")
-
-PackedRequests: TypeAlias = tuple[PackedCommands, list[int], dict[int, Callable[[Any], Any]], int]
+type PackedRequests = tuple[PackedCommands, list[int], dict[int, Callable[[Any], Any]], int]
 """The commands, the positions of those with a binary reply, the reply decoders by position, and the number of
 commands that need an idempotency token.
 """
 
 
-class RequestFields(Generic[R]):
+class RequestFields[R]:
     """The storage of a :class:`~pycluster.client.protocol.request.Request`, which documents the fields."""
 
     __slots__ = (

@@ -9,17 +9,15 @@ import functools
 import os
 import socket
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from pycluster.client.forks import defer_forks
-
-T = TypeVar("T")
 
 RECEIVE_BYTES: Final = 65_536
 """Maximum number of bytes per `recv` call."""
 SPARE_BUFFERS_MAX: Final = 16
 
-BlockingRecv: TypeAlias = Callable[[socket.socket], bytes]
+type BlockingRecv = Callable[[socket.socket], bytes]
 """Like ``socket.recv``, but raises BlockingIOError after a signal, as it does after the timeout."""
 
 
@@ -54,6 +52,6 @@ def load_blocking_recv() -> BlockingRecv | None:
     return recv
 
 
-def accelerate_transport(transport: T) -> T:
+def accelerate_transport[T](transport: T) -> T:
     """Return an object whose ``send`` methods behave like those of the given ``Transport``."""
     return transport

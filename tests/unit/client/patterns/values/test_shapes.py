@@ -9,7 +9,7 @@ import uuid
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Generic, NamedTuple, NewType, Optional, TypedDict, TypeVar
+from typing import Annotated, Any, NamedTuple, NewType, Optional, TypedDict
 from zoneinfo import ZoneInfo
 
 import attrs
@@ -57,11 +57,8 @@ class Order:
     prices: dict[int, decimal.Decimal]
 
 
-T = TypeVar("T")
-
-
 @dataclass
-class Page(Generic[T]):
+class Page[T]:
     items: list[T]
     next: Page[T] | None = None
 
