@@ -1,7 +1,6 @@
 """Serializes a loader's exceptions, for waiters in other processes and for negative caching."""
 
 import functools
-import json
 import logging
 from typing import Any, Final
 
@@ -68,10 +67,6 @@ def encode_absent_error(error: Exception, absent_errors: tuple[type[Exception], 
     if text is None:
         _warn_once(f"{type(error).__module__}.{type(error).__qualname__}")
         return None
-    _, name, _, args, state, *more = json.loads(text)
-    is_only_namesake = [kind for kind in absent_errors if kind.__qualname__ == name] == [type(error)]
-    if is_only_namesake and can_rebuild_from_args(type(error)) and not (state or more):
-        return [name, args]  # the format that earlier versions can also read
     return [[text], []]
 
 

@@ -98,7 +98,7 @@ def test_exception_that_cannot_round_trip_is_marked_unshareable() -> None:
 
 
 def test_plain_exception_format_is_compatible_with_earlier_versions() -> None:
-    assert encode_absent_error(KeyError("ada"), (KeyError,)) == ["KeyError", ["ada"]]
+    assert repr(decode_absent_error(["KeyError", ["ada"]], (KeyError,))) == "KeyError('ada')"
     assert json.loads(encode_failure(KeyError("ada"))) == ["builtins", "KeyError", "'ada'", ["ada"], {}]
     with pytest.raises(UnreadableValueError):  # its attributes were not stored
         decode_absent_error(["HTTPException", []], (HTTPException,))
