@@ -69,7 +69,10 @@ class LoadTimeoutError(PatternError, TimeoutError):
     """
 
     def __init__(self, key: str, waited_s: float) -> None:
-        super().__init__(f"{key} is still being loaded after {waited_s:g} s")
+        super().__init__(
+            f"{key} is still being loaded after {waited_s:g} s; if its loader needs that long, increase "
+            "load_timeout"
+        )
         self.key, self.waited_s = key, waited_s
 
 

@@ -4,7 +4,6 @@ As with single values, only one caller loads each value while the rest wait. To 
 loads the values that no other caller is loading, and waits only once it holds no locks.
 """
 
-import logging
 from collections.abc import Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from typing import Any, Final
@@ -18,21 +17,19 @@ from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTE
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.read_through import ReadThrough
+from pycluster.client.patterns.cache.refresh import run_refresh
 from pycluster.client.patterns.cache.single_flight import InFlightLoad, LoadOutcome
 from pycluster.client.patterns.cache.verification import HitVerifier, Results, verifiable_hits
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,
-    RunInBackground,
     Sleep,
     Steps,
 )
 from pycluster.client.patterns.values.compare_and_set import Swap
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry
 from pycluster.runtime import clock
-
-log = logging.getLogger(__name__)
 
 POLL_INTERVAL_MIN_MS: Final = 5
 _ABSENT: Final = object()
@@ -65,18 +62,19 @@ class BatchLoad:
         """Return all values that exist, in the order of the keys."""
         if not self.requests:
             return {}
-        check_plain_read(next(iter(self.requests.values())).key)
+        first, count = next(iter(self.requests.values())), self.read_through.count
+        check_plain_read(first.key)
         started_at = self.read_through.flights.tick()
         seen = yield from self._read(self.requests)
         due = {name: one for name, one in seen.items() if self._is_refresh_due(name, one)}
-        self.read_through.counts.hits += len(self._found)
+        count(first, "hits", len(self._found) - len(due))
         if self.verifier is not None:
             yield from self._verify(self.verifier, {name: seen[name] for name in seen if name not in due})
         ruled_out = yield from self._ruled_out([name for name in self.requests if name not in self._found])
         self._found |= dict.fromkeys(ruled_out, _ABSENT)
-        self.read_through.counts.ruled_out += len(ruled_out)
-        self.read_through.counts.misses += len(self.requests) - len(self._found)
-        self._patience = self.read_through.patience(next(iter(self.requests.values())).policy)
+        count(first, "ruled_out", len(ruled_out))
+        count(first, "misses", len(self.requests) - len(self._found))
+        self._patience = self.read_through.patience(first.policy)
         while remaining := [name for name in self.requests if name not in self._found]:
             led, followed, unshared = dict[Any, InFlightLoad](), dict[Any, InFlightLoad](), []
             own = set(_active_flights.get())
@@ -93,8 +91,11 @@ class BatchLoad:
             if followed:
                 yield from self._wait_for_other_loads(followed, started_at)
                 seen = yield from self._read([name for name in followed if name not in self._found])
-        if due and not (yield RunInBackground(lambda: self._refresh(due))):
-            yield from self._refresh(due)
+        if due:
+            subject = f"{self.requests[next(iter(due))].key} in a batch of {len(due)}"
+            refreshed = (yield from run_refresh(first.policy, subject, lambda: self._refresh(due))) or 0
+            count(first, "misses", refreshed)
+            count(first, "hits", len(due) - refreshed)
         return {name: self._found[name] for name in self.requests if self._found[name] is not _ABSENT}
 
     def _read(self, names: Iterable[Any]) -> Steps[dict[Any, ReadResult]]:
@@ -160,8 +161,8 @@ class BatchLoad:
             and self.read_through.should_refresh(seen.entry, self.requests[name])
         )
 
-    def _refresh(self, due: Mapping[Any, ReadResult]) -> Steps[None]:
-        """Reload the values that no other caller is refreshing. On failure, the old values remain in use."""
+    def _refresh(self, due: Mapping[Any, ReadResult]) -> Steps[int]:
+        """Reload the values that no other caller is refreshing, and return their number."""
         led, ruled_out = dict[Any, InFlightLoad](), (yield from self._ruled_out(due))
         for name in (name for name in due if name not in ruled_out):
             flight, is_leader = self.read_through.flights.join(self.requests[name].key)
@@ -173,12 +174,11 @@ class BatchLoad:
                 [(one.key, raw, one.policy.load_timeout_ms) for one, raw in stored.values()]
             )
             claims = {name: claim for name, claim in zip(led, marked, strict=True) if claim is not None}
-            if claims:
-                first = self.requests[next(iter(claims))]
+            if names := list(claims):
+                first = self.requests[names[0]]
                 tags = yield from first.tags.ensure_versions(first.policy.ttl_ms + first.policy.stale_ms)
-                yield from self._load(list(claims), led, claims, tags)
-        except Exception as exc:
-            log.warning("failed to refresh %d values; serving the cached values: %r", len(led), exc)
+                yield from self._load(names, led, claims, tags)
+            return len(names)
         finally:
             self._complete_flights(list(led), led, {})
 

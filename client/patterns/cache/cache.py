@@ -9,6 +9,11 @@ from typing import Any, Concatenate, Self, Unpack, cast, overload
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
+from pycluster.client.patterns.cache.background import (
+    check_background_without_dependencies,
+    check_immutable,
+    pin_loader,
+)
 from pycluster.client.patterns.cache.batch_load import BatchLoad
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
@@ -53,7 +58,7 @@ class Cached[**P, R](DecoratedFunction):
 
     def __init__(self, cache: Cache, site: CachedFunction, bound: tuple[Any, ...] = ()) -> None:
         copy_function_metadata(self, site.function)
-        self._cache, self._cached, self._bound = cache, site, bound
+        self._cache, self._site, self._bound = cache, site, bound
         self._identify = site.identify
         near = None if site.has_dependencies or cache._verifier is not None else cache.near
         self._lookup = None if near is None else near.lookup
@@ -65,10 +70,11 @@ class Cached[**P, R](DecoratedFunction):
             key, variant = self._identify(call_args, kwargs)
             if (local_value := lookup(key, variant)) is not MISSING:
                 self._cache.counts.hits += 1
+                self._site.counts.hits += 1
                 if process_loads:
                     check_plain_read(key)
                 return local_value  # type: ignore[no-any-return]
-        cache, site = self._cache, self._cached
+        cache, site = self._cache, self._site
         request = site.request_for(call_args, kwargs)
         result: R
         if cache.enabled and cache.near is None and cache._verifier is None:
@@ -97,14 +103,14 @@ class Cached[**P, R](DecoratedFunction):
     @overload
     def __get__[S, **Q](self: Cached[Concatenate[S, Q], R], instance: S, owner: type) -> Cached[Q, R]: ...
     def __get__(self, instance: Any, owner: type) -> Any:
-        return self if instance is None else Cached(self._cache, self._cached, (instance,))
+        return self if instance is None else Cached(self._cache, self._site, (instance,))
 
 
 class Cache:
     """A cache for Python values, stored in a cluster. Threads can share an instance.
 
-    Inside a ``with`` block, early and stale refreshes run in the background. Outside such a block, the
-    caller that triggers a refresh performs it.
+    The caller that triggers a refresh runs the loader, while other callers get the cached value. Refreshes
+    with ``background=True`` run in the background inside a ``with`` block.
 
     Args:
         cluster: The client to use.
@@ -180,8 +186,7 @@ class Cache:
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
             depends: A :class:`Database`, to invalidate the result whenever something changes that the
                 function's queries have read. Alternatively, the rows to depend on, such as
-                ``[db.rows("orders", user_id="{user_id}")]``. Such results are neither kept in a near cache
-                nor refreshed in the background.
+                ``[db.rows("orders", user_id="{user_id}")]``. Such results are not kept in a near cache.
             policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
@@ -241,6 +246,9 @@ class Cache:
                 depends if isinstance(depends, DependencySource) else literal_dependencies(depends)
             )
             check_guard_without_dependencies(guard, bool(request.databases))
+        if request.policy.background:
+            check_background_without_dependencies(True, bool(request.databases))
+            loader = pin_loader(loader, name_of_loader(loader))
         if guard is not None:
             validate_guard(guard, request.policy.absent_errors)
             if guard.filter.is_template(guard.id):
@@ -292,13 +300,16 @@ class Cache:
             )
             for name in names
         }
-        many = BatchLoad(self._read_through, request)
+        many, load = BatchLoad(self._read_through, request), loader
+        if policy.get("background"):
+            check_immutable(names, name_of_loader(loader))
+            load = pin_loader(loader, name_of_loader(loader))
         if self._verifier is not None and self._verifier.is_sampled():
             many.verifier = self._verifier
             for one in request.values():
                 one.loader_name = name_of_loader(loader)
         found: dict[K, R] = self._driver.run(
-            many.fetch(), lambda: loader(many.missing), self._read_through.budget
+            many.fetch(), lambda: load(many.missing), self._read_through.budget
         )
         return found
 
@@ -314,6 +325,7 @@ class Cache:
             return self._fetch_remote(wanted, loader)
         if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
             self.counts.hits += 1
+            wanted.counts.hits += 1
             if process_loads:
                 check_plain_read(wanted.key)
             return local_value

@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache.background import check_background_without_dependencies, check_immutable
 from pycluster.client.patterns.cache.call_keys import ARGS_LENGTH_MAX, CallKeys
+from pycluster.client.patterns.cache.counts import FUNCTION_TOTALS, CacheCounters
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
 from pycluster.client.patterns.cache.holders import watch_pools
 from pycluster.client.patterns.cache.lookup import CacheRequest, name_of_loader
@@ -34,6 +36,12 @@ class DecoratedFunction:
     __name__: str
     __qualname__: str
     _bound: tuple[Any, ...]
+    _site: CachedFunction
+
+    @property
+    def counts(self) -> CacheCounters:
+        """This function's hits and misses in this process."""
+        return self._site.counts
 
     def __reduce__(self) -> str | tuple[Any, ...]:
         return (getattr, (self._bound[0], self.__name__)) if self._bound else self.__qualname__
@@ -106,6 +114,7 @@ class CachedFunction:
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
         self._prefix, self._policy = prefix, policy
+        self.counts = FUNCTION_TOTALS.add(self, _module_of(function), self._name)
         native = NATIVE_TYPES_BY_SERIALIZER.get(serializer.code)
         self._shape = _shape_getter(function, native)
         # `Self` depends on the receiver, so the annotation is evaluated again for each subclass.
@@ -122,6 +131,7 @@ class CachedFunction:
         ]
         self.has_dependencies = bool(self.selections or self._source)
         check_guard_without_dependencies(guard, self.has_dependencies)
+        check_background_without_dependencies(policy.background, self.has_dependencies)
         if self._source is not None:
             self._source._install_hooks()
         if guard is not None:
@@ -134,6 +144,8 @@ class CachedFunction:
 
         ``key``, if given, replaces the key that the arguments produce.
         """
+        if self._policy.background:
+            check_immutable((*args, *kwargs.values()), self._name)
         memo_key = self._keys.memo_key(args, kwargs)
         passed: tuple[str, ...] = ()
         if self.has_dependencies and (kwargs or memo_key is not args):
@@ -176,6 +188,7 @@ class CachedFunction:
             get_shape,
             guard,
             loader_name=self._name,
+            counts=self.counts,
             passed_databases=passed,
         )
         if self._source is not None:
@@ -190,6 +203,12 @@ class CachedFunction:
                 )
             )
         return request
+
+
+def _module_of(function: Callable[..., Any]) -> str:
+    while isinstance(function, functools.partial):
+        function = function.func
+    return getattr(function, "__module__", None) or ""
 
 
 def check_guard_without_dependencies(guard: GuardCheck | None, has_dependencies: bool) -> None:

@@ -16,6 +16,7 @@ from pycluster.client.errors import (
     WrongTypeError,
 )
 from pycluster.client.patterns.cache import unwritten
+from pycluster.client.patterns.cache.counts import UNDECORATED_COUNTS, CacheCounters
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER, decode_absent_error
 from pycluster.client.patterns.cache.grants import GRANTED_LOCK_TTL_MS, LockGrants, is_unsupported_error
 from pycluster.client.patterns.cache.guard_filter import GuardCheck
@@ -90,6 +91,7 @@ class CacheRequest:
         resolution: The tables that the checks are for, if a name in the dependencies is ambiguous.
         source: The database, if the dependencies are automatic.
         loader_name: The name of the loader, for warnings and events.
+        counts: The counters of the loader's function.
         passed_databases: The databases that the call's arguments connect to, if it has dependencies.
         is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
@@ -107,6 +109,7 @@ class CacheRequest:
     resolution: schemas.Resolution | None = None
     source: DependencySource | None = None
     loader_name: str = ""
+    counts: CacheCounters = UNDECORATED_COUNTS
     is_superseded: bool = False
     passed_databases: tuple[str, ...] = ()
 
@@ -277,6 +280,7 @@ class Lookup:
             databases=request.databases,
             command=None if last is None else last.command,
             loader_name=request.loader_name,
+            counts=request.counts,
         )
         return checked
 
@@ -300,6 +304,7 @@ class Lookup:
             databases=request.databases,
             source=request.source,
             loader_name=request.loader_name,
+            counts=request.counts,
         )
 
     def _remember_listing(self, request: CacheRequest, listing: bytes) -> None:

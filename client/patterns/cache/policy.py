@@ -27,6 +27,9 @@ class PolicySettings(TypedDict, total=False):
         load_timeout: A caller stops waiting for another caller's loader after twice this duration. If you set
             the option explicitly, an async loader is also cancelled at that point. A caller that may
             hold a database connection can stop after a tenth of it, within 1 to 5 s. Default: 10 seconds.
+        background: Whether refreshes run in a background thread or task, with a copy of the caller's context,
+            while the cache is entered with ``with``. The loader's arguments must then be immutable. Default:
+            False, so the caller that triggers a refresh runs the loader.
     """
 
     stale: Duration
@@ -36,6 +39,7 @@ class PolicySettings(TypedDict, total=False):
     refresh_ahead: Duration
     load_timeout: Duration | None
     keep: Callable[[Any], Duration | bool]
+    background: bool
 
 
 EARLY_REFRESH_BETA_DEFAULT: Final = 1.0
@@ -66,6 +70,7 @@ class Policy:
         keep: Returns the TTL for a given value, True for the default TTL, or False to skip caching it.
         cancel_after_ms: How long an async loader may run before it is cancelled. Set only if ``load_timeout``
             was given.
+        background: Whether a refresh may run after its caller has returned.
     """
 
     ttl_ms: int
@@ -78,6 +83,7 @@ class Policy:
     load_timeout_ms: int = round(LOAD_TIMEOUT_DEFAULT_S * 1_000)
     cancel_after_ms: int | None = None
     keep: Callable[[Any], Duration | bool] | None = None
+    background: bool = False
 
     @classmethod
     def of(
@@ -91,6 +97,7 @@ class Policy:
         refresh_ahead: Duration = 0,
         load_timeout: Duration | None = None,
         keep: Callable[[Any], Duration | bool] | None = None,
+        background: bool = False,
     ) -> Policy:
         """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
@@ -116,6 +123,7 @@ class Policy:
             load_timeout_ms=explicit_timeout_ms or round(LOAD_TIMEOUT_DEFAULT_S * 1_000),
             cancel_after_ms=None if explicit_timeout_ms is None else 2 * explicit_timeout_ms,
             keep=keep,
+            background=background,
         )
 
     def fresh_duration_ms(self, value: Any) -> int:

@@ -7,7 +7,6 @@ value may predate the deletion. Before refreshing a usable value, a caller marks
 callers do not refresh it too.
 """
 
-import logging
 from collections.abc import Callable
 from typing import Any, Final, TypedDict
 
@@ -15,7 +14,7 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.forks import track_forks
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache import holders, shared_reads
-from pycluster.client.patterns.cache.counts import CacheCounters
+from pycluster.client.patterns.cache.counts import CacheCounters, CounterName, export_function_totals
 from pycluster.client.patterns.cache.failures import encode_failure
 from pycluster.client.patterns.cache.load_and_store import LoadAndStore
 from pycluster.client.patterns.cache.load_locks import (
@@ -29,6 +28,7 @@ from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, Ke
 from pycluster.client.patterns.cache.passed_connections import are_unfollowed
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.policy import Policy
+from pycluster.client.patterns.cache.refresh import run_refresh
 from pycluster.client.patterns.cache.shared_reads import SharedReads
 from pycluster.client.patterns.cache.single_flight import (
     NEVER,
@@ -52,7 +52,6 @@ from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
-    RunInBackground,
     Steps,
     WaitForEvent,
 )
@@ -68,8 +67,6 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
-
-log = logging.getLogger(__name__)
 
 _FLAGS_WITH_STEPS: Final = ~(FLAG_COMPRESSED | FLAG_TYPE_CONVERTED)
 _RANDOM_FRACTION_MAX: Final = 1 - 2**-53
@@ -130,12 +127,18 @@ class ReadThrough(LoadAndStore):
             wait_slice_s, waiters or Waiters(event, monotonic_ms=monotonic_ms), now_ms
         )
         track_forks(self)
+        export_function_totals()
 
     def reset_after_fork(self) -> None:
         """Discard the parent's in-progress loads in a forked child."""
         self.flights.forget()
         self.shared_reads.reset()
         self.grants.reset()
+
+    def count(self, request: CacheRequest, name: CounterName, amount: int = 1) -> None:
+        """Add to a counter of this cache, and to that of the request's function."""
+        for counts in (self.counts, request.counts):
+            setattr(counts, name, getattr(counts, name) + amount)
 
     def plan_first_read(self, request: CacheRequest) -> KeyRead | None:
         """Return the read with which :meth:`fetch` would start, or None if other work must precede it."""
@@ -186,6 +189,7 @@ class ReadThrough(LoadAndStore):
         except ClusterError:  # `fetch` encounters the same error, and handles it
             return MISSING
         self.counts.hits += 1
+        request.counts.hits += 1
         return value
 
     def fetch(
@@ -211,7 +215,7 @@ class ReadThrough(LoadAndStore):
             request, started_at = first.request, first.started_at
         elif request.databases:
             if is_in_transaction(request.databases, _SNAPSHOT):
-                self.counts.without += 1
+                self.count(request, "without")
                 return (yield from self._load_alone(request))
             checked, passed = request.checked, request.passed_databases
             if checked is not None and not checked.is_superseded and are_current(checked.tags.checks):
@@ -219,10 +223,10 @@ class ReadThrough(LoadAndStore):
             else:
                 request = yield from self._with_checks(request)
             if passed and are_unfollowed(passed, request.databases):
-                self.counts.without += 1
+                self.count(request, "without")
                 return (yield from self._load_alone(request))
             if request.source is not None and request.source._tracker.may_use_other_database():
-                self.counts.without += 1
+                self.count(request, "without")
                 return (yield from self._load_and_confirm(request, request.source))
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         locking, reads = guard is None and request.key not in self.flights, self.shared_reads.uncounted
@@ -236,28 +240,31 @@ class ReadThrough(LoadAndStore):
                 reads.pop()
         else:
             seen = yield from self._read_shared(request)
-        counts = self.counts
         if seen is not None and seen.entry is not None:
             hit = self.decode_result(seen.entry, request)
             if hit is not None:
-                counts.hits += 1
                 if process_loads and not request.databases:
                     warn_about_unfollowed_input(request.key)
-                if self.should_refresh(seen.entry, request):
-                    hit = (yield from self._refresh(request, seen)) or hit
-                elif verify is not None:
+                is_due = self.should_refresh(seen.entry, request)
+                if is_due and (refreshed := (yield from self._refresh(request, seen))) is not None:
+                    self.count(request, "misses")
+                    return refreshed.get()
+                self.counts.hits += 1
+                request.counts.hits += 1
+                if verify is not None and not is_due:
                     hit = (yield from verify(request, seen)) or hit
                 return hit.value if hit.error is None else hit.get()
             seen = ReadResult(seen.raw)
         if guard is not None and (yield from guard.is_ruled_out()):
-            counts.ruled_out += 1
+            self.count(request, "ruled_out")
             return Result(error=None if guard.error is None else guard.error(guard.id)).get()
         if seen is None:
-            counts.without += 1
+            self.count(request, "without")
             if request.source is not None:
                 return (yield from self._load_alone(request))
         else:
-            counts.misses += 1
+            self.counts.misses += 1
+            request.counts.misses += 1
         try:
             return (yield from self._load(request, seen, started_at))
         finally:
@@ -483,11 +490,7 @@ class ReadThrough(LoadAndStore):
         """Refresh a value. Return None if the caller should use the old value."""
         if request.key in self.flights:
             return None
-        # In the background, the loader could use the caller's connection during one of the caller's later
-        # transactions, which the transaction checks of another thread or task would not report.
-        if not request.databases and (yield RunInBackground(lambda: self._reload(request, seen))):
-            return None
-        return (yield from self._reload(request, seen))
+        return (yield from run_refresh(request.policy, request.key, lambda: self._reload(request, seen)))
 
     def _reload(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         if request.guard is not None and (yield from request.guard.is_ruled_out()):
@@ -506,12 +509,9 @@ class ReadThrough(LoadAndStore):
             result, outcome = yield from self._load_and_store(request, claim, flight)
             return result
         except Exception as exc:
-            # The old value remains usable until it expires. It stays marked as fresh for a while, so the
-            # loader is not retried immediately.
-            log.warning("failed to refresh %s; serving the cached value: %r", request.key, exc)
             # Without a claim the loader has not run, so callers that wait for this load must run it.
             outcome = None if claim is None else LoadOutcome(error=exc)
-            return None
+            raise
         finally:
             self.flights.complete(request.key, flight, outcome)
 

@@ -93,7 +93,7 @@ class HitVerifier:
         """Verify hits that ``load`` loads together. Return its results that differ from the cached ones."""
         if not hits:
             return {}
-        first, counts = next(iter(hits.values())).request, self._cache.counts
+        first = next(iter(hits.values())).request
         differing: Results = {}
         may_be_in_transaction = may_hold_connection(ignores_autocommit=True)
         is_in_loader = False
@@ -115,15 +115,15 @@ class HitVerifier:
             }
             stale = yield from self._find_stale({name: hits[name] for name in differing}, loaded, run_loader)
         except Exception as exc:  # a loader, a serializer or a comparison can raise any exception
-            counts.unverified += len(hits)
+            self._cache.count(first, "unverified", len(hits))
             is_from_cache = isinstance(exc, ClusterError) and not isinstance(exc, LoadTimeoutError)
             # A loader can replace a driver's error with its own exception. Pickle can run a lazy query.
             if may_be_in_transaction and not is_from_cache and (is_in_loader or can_abort_transaction(exc)):
                 raise  # PostgreSQL would silently turn the caller's COMMIT into a rollback
             self._warn(first, str(exc) if isinstance(exc, _InconclusiveError) else f"of {exc!r}")
             return differing
-        counts.verified += len(hits)
-        counts.stale += len(stale)
+        self._cache.count(first, "verified", len(hits))
+        self._cache.count(first, "stale", len(stale))
         for hit in stale:
             yield from self._delete_and_report(hit)
         return differing

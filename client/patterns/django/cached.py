@@ -38,6 +38,11 @@ def make_decorator[**P, R](
 ) -> Callable[[Callable[P, R]], DjangoCached[P, R]]:
     """Implement :meth:`ClusterCache.cached`."""
     cache_policy = Policy.of(ttl, **policy)
+    if cache_policy.background:
+        raise UsageError(
+            "the Django backend has no background refreshes, because Django closes database connections only "
+            "at the end of a request; remove background=True"
+        )
     registry = _registries.setdefault((backend._config.name, backend.key_prefix), FunctionRegistry())
 
     def decorate(function: Callable[P, R]) -> DjangoCached[P, R]:

@@ -1,5 +1,6 @@
 """The blocking driver, which executes the steps of patterns in the calling thread."""
 
+import contextvars
 import threading
 import time
 from collections.abc import Callable
@@ -164,7 +165,7 @@ class BlockingDriver:
         if threads is None or not capacity.acquire(blocking=False):
             return False
         try:
-            future = threads.submit(self.run, step.steps(), loader, hurry)
+            future = threads.submit(contextvars.copy_context().run, self.run, step.steps(), loader, hurry)
         except RuntimeError:  # the pool was shut down concurrently
             capacity.release()
             return False

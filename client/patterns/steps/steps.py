@@ -96,7 +96,10 @@ class Sleep:
 
 @attrs.define(eq=False)
 class RunInBackground:
-    """Run ``steps`` in the background. The result is False if background execution is unavailable."""
+    """Run ``steps`` in the background, in a copy of the caller's context.
+
+    The result is False if background execution is unavailable.
+    """
 
     steps: Callable[[], Generator[Any, Any, Any]]
 

@@ -279,7 +279,7 @@ def test_hung_loader_blocks_other_callers_only_until_the_load_timeout(address: t
         with ThreadPoolExecutor(1) as pool:
             hanging = pool.submit(cache.get_or_load, "hanging", hang, 60, load_timeout=0.2)
             started.wait()
-            with pytest.raises(LoadTimeoutError, match=r"still being loaded after 0\.4 s"):
+            with pytest.raises(LoadTimeoutError, match=r"loaded after 0\.4 s.*increase load_timeout"):
                 cache.get_or_load("hanging", lambda: 2, 60, load_timeout=0.2)
             # A second `Cache`, like another process, sees only the load lock, which has expired.
             assert Cache(cluster).get_or_load("hanging", lambda: 3, 60, load_timeout=0.2) == 3
@@ -309,7 +309,7 @@ def test_stale_value_is_served_during_the_background_refresh(address: tuple[str,
         finish = threading.Event()
         calls: list[int] = []
 
-        @cache.cached(ttl=0.05, stale=60, early=0)
+        @cache.cached(ttl=0.05, key="count", stale=60, early=0, background=True)
         def count() -> int:
             calls.append(len(calls))
             if len(calls) == 2:

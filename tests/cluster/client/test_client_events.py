@@ -17,6 +17,7 @@ from pycluster.client import Cluster
 from pycluster.client.errors import ResponseError
 from pycluster.client.events import Event, Reconnected, Redirected, Retried
 from pycluster.client.patterns import Cache
+from pycluster.client.patterns.cache.counts import CacheCounters
 
 
 def test_redirects_retries_and_reconnects_emit_events(shell: str) -> None:
@@ -139,3 +140,30 @@ def test_stale_hits_are_counted_for_each_function(
     metrics_by_name = {one.name: one for one in data.resource_metrics[0].scope_metrics[0].metrics}
     points: Any = metrics_by_name["pycluster.cache.stale_hits"].data.data_points
     assert {one.attributes["code.function.name"]: one.value for one in points}["int"] == 1
+
+
+def test_calls_are_counted_for_each_function(
+    pycluster_cluster: Any, exported: tuple[InMemorySpanExporter, InMemoryMetricReader]
+) -> None:
+    with Cluster(*pycluster_cluster.address) as cluster:
+        cache = Cache(cluster, prefix="counted:")
+        for _ in range(2):  # the totals include functions that no longer exist
+            function, other = cache.cached(600)(_counted), cache.cached(600, key="other")(lambda: 1)
+            function.invalidate(1)
+            assert [function(1), function(1), function(1)] == [1, 1, 1]
+            assert (function.counts, other.counts) == (CacheCounters(hits=2, misses=1), CacheCounters())
+            del function
+        assert cache.counts == CacheCounters(hits=4, misses=2)
+    data = exported[1].get_metrics_data()
+    assert data is not None
+    metrics_by_name = {
+        one.name: one for scope in data.resource_metrics[0].scope_metrics for one in scope.metrics
+    }
+    points: Any = metrics_by_name["pycluster.cache.calls"].data.data_points
+    own = [one for one in points if one.attributes["code.function.name"] == "_counted"]
+    assert {one.attributes["outcome"]: one.value for one in own} == {"hit": 4, "miss": 2}
+    assert own[0].attributes["code.namespace"] == __name__
+
+
+def _counted(number: int) -> int:
+    return number

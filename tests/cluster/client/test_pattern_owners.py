@@ -39,7 +39,7 @@ def work(number):
     with plain:
         assert not gevent.spawn(plain.owned).get()
     near.get(f"late:{number}")
-    while cache.get_or_load(f"stale:{number}", load, 0.01, stale=60) <= 20:  # until a background refresh
+    while cache.get_or_load(f"stale:{number}", load, 0.01, stale=60, background=True) <= 20:
         gevent.sleep(0.01)
 
 gevent.joinall([gevent.spawn(work, number) for number in range(10)], raise_error=True)

@@ -22,7 +22,7 @@ class Product(BaseModel):
     price: float
 
 
-@cache.cached(ttl=0.2, stale=30, tags=["product:{number}"])
+@cache.cached(ttl=0.2, stale=30, background=True, tags=["product:{number}"])
 async def product(number: int) -> Product | None:
     return Product(number=number, price=PRICES[number]) if number in PRICES else None
 

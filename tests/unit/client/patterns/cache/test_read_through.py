@@ -65,7 +65,7 @@ def test_read_after_an_invalidation_returns_the_new_value(
     monkeypatch.setattr(
         shared_reads, "UNSHARED_READS_MAX", rng.choice((0, 1, 16))
     )  # callers above this limit share their reads
-    policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
+    policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000, background=True)
     world = Simulation(
         rng, server=server, policy=policy, tagged=tagged, cancel_probability=rng.choice((0, 0.02))
     )
@@ -95,7 +95,7 @@ UNCACHED_RESULTS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
 def test_no_caller_receives_a_result_that_predates_an_invalidation(case: str, tagged: bool) -> None:
     """The simulation checks the version of each value and exception."""
     policy_args, simulation_args = UNCACHED_RESULTS[case]
-    policy = Policy.of(0.1, stale=0.2, load_timeout=1_000, **policy_args)
+    policy = Policy.of(0.1, stale=0.2, load_timeout=1_000, background=True, **policy_args)
     for seed in range(300 if RUN_ALL else 15):
         rng = random.Random(seed)
         world = Simulation(rng, server=SERVERS[seed % 3], policy=policy, tagged=tagged, **simulation_args)
@@ -170,7 +170,7 @@ def test_refresh_does_not_overwrite_an_equal_value_that_was_set_meanwhile() -> N
 def test_batch_callers_see_invalidations_and_do_not_deadlock(seed: int, server: str) -> None:
     """Batch callers are mixed with single-key callers and cancellations."""
     rng = random.Random(seed)
-    policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000)
+    policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 1, 50)), load_timeout=1_000, background=True)
     world = Simulation(
         rng, server=server, policy=policy, tagged=rng.random() < 0.5, cancel_probability=rng.choice((0, 0.02))
     )
@@ -211,7 +211,7 @@ def test_cancelled_callers_do_not_block_the_remaining_callers(seed: int, server:
 @seeds(100)
 def test_concurrent_write_through_never_leaves_a_stale_value(seed: int, server: str, tagged: bool) -> None:
     rng = random.Random(seed)
-    policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 50)), load_timeout=1_000)
+    policy = Policy.of(0.1, stale=0.2, early=rng.choice((0, 50)), load_timeout=1_000, background=True)
     world = Simulation(
         rng, server=server, policy=policy, tagged=tagged, cancel_probability=rng.choice((0, 0.02))
     )
@@ -254,7 +254,7 @@ def test_refresh_that_cannot_reach_the_cluster_does_not_fail_a_waiting_caller() 
     world = Simulation(random.Random(0))
     reader, request = world.readers[0], CacheRequest("key", world.tags, world.policy)
     outage = ConnectionFailedError(Address("127.0.0.1", 1), "Connection refused")
-    refresh = reader._reload(request, ReadResult(pack_envelope(b"0", code=ord("j"), fresh_until_ms=0)))
+    refresh = reader._refresh(request, ReadResult(pack_envelope(b"0", code=ord("j"), fresh_until_ms=0)))
     next(refresh)
     caller = reader.fetch(request)
     next(caller)
