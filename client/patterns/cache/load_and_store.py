@@ -116,7 +116,7 @@ class LoadAndStore(Lookup):
             library_count = request.source._install_hooks()
             ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
             # The encoding belongs to the load, because it can evaluate a lazy query.
-            with Recording(tracker, subscription, ttl_ms, name, self.new_runner()) as recording:
+            with Recording(tracker, subscription, ttl_ms, name, request.key, self.new_runner()) as recording:
                 result, entry, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
             if entry is None or flight.is_private:
                 return result, entry, fresh_ms
@@ -131,7 +131,7 @@ class LoadAndStore(Lookup):
                 self._remember_listing(request, listing_in(found))
                 return result, replace_tags(entry, tags + found), fresh_ms
             if recording.problem:
-                recording.warn(tracker, request.key)
+                recording.warn(tracker)
             return result, entry, fresh_ms
         finally:
             flight.is_private = found is None
@@ -152,7 +152,8 @@ class LoadAndStore(Lookup):
         # A call may have no checks only because its table names are not resolved yet.
         resolves = renewal is not None or not request.tags.checks
         known = [one for one in request.dependencies if resolves and one.tracker.subscription is not None]
-        load = Load((one.selection.table for one in known), request.loader_name, known if renewal else ())
+        names = (one.selection.table for one in known)
+        load = Load(names, request.loader_name, known if renewal else (), request.key)
         flight.is_private = True  # it stays private if a check raises
         try:
             with load, contextlib.nullcontext() if flight.has_stale_inputs else loading():
@@ -169,7 +170,7 @@ class LoadAndStore(Lookup):
             if not load.problem:
                 flight.is_private = is_in_transaction(request.databases, TransactionState.WRITING)
             elif renewal is not None:
-                load.warn(next(iter(request.databases)), request.key)
+                load.warn(next(iter(request.databases)))
 
     def _verify_tables(
         self, request: CacheRequest, dependencies: Sequence[Dependency], load: Load, flight: InFlightLoad

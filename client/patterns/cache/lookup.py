@@ -465,7 +465,7 @@ class Lookup:
             UnreadableValueError: the entry is an unwritten value, which the loader cannot reproduce.
         """
         if running_loads.get():
-            pass_outwards(request.tags.checks, request.source is not None, entry.tags)
+            pass_outwards(request.key, request.tags.checks, request.source is not None, entry.tags)
         try:
             if not entry.flags:  # the usual case, with two calls fewer
                 return Result(self.values.codec.loads(entry.code, entry.payload()))

@@ -53,16 +53,35 @@ class Database[Done](DependencySource):
             ``ClusterCache``, cached functions always run their body.
         name: The follower's ``--name``, which defaults to the name of the database.
         max_lag: The bound on staleness, in seconds or as a timedelta. At least 0.5 s.
+        keys_identify_tenant: States that every key identifies its tenant, for example by an ID. By default, a
+            result from a table that several followed schemas have is cached only if the query qualifies the
+            table, or the key contains the schema's name as a word.
 
     Raises:
         UsageError: an argument is invalid.
     """
 
     @overload
-    def __init__(self, cache: StepRunner[Done], name: str, *, max_lag: Duration = 2) -> None: ...
+    def __init__(
+        self, cache: StepRunner[Done], name: str, *, max_lag: Duration = 2, keys_identify_tenant: bool = False
+    ) -> None: ...
     @overload
-    def __init__(self: Database[None], cache: DjangoCache, name: str, *, max_lag: Duration = 2) -> None: ...
-    def __init__(self, cache: StepRunner[Done] | DjangoCache, name: str, *, max_lag: Duration = 2) -> None:
+    def __init__(
+        self: Database[None],
+        cache: DjangoCache,
+        name: str,
+        *,
+        max_lag: Duration = 2,
+        keys_identify_tenant: bool = False,
+    ) -> None: ...
+    def __init__(
+        self,
+        cache: StepRunner[Done] | DjangoCache,
+        name: str,
+        *,
+        max_lag: Duration = 2,
+        keys_identify_tenant: bool = False,
+    ) -> None:
         libraries.adapt_cache(cache)
         cache = cast("StepRunner[Done]", cache)
         if not hasattr(cache, "enabled"):
@@ -74,7 +93,10 @@ class Database[Done](DependencySource):
             raise UsageError(
                 f"max_lag must be at least {MAX_LAG_MIN_MS / 1_000:g} s; use sync() to read a commit sooner"
             )
-        self._cache, self._tracker = cache, FreshnessTracker(DatabaseKeys(name), max_lag_ms)
+        self._cache = cache
+        self._tracker = FreshnessTracker(
+            DatabaseKeys(name), max_lag_ms, keys_identify_tenant=keys_identify_tenant
+        )
         self._is_async = inspect.iscoroutinefunction(cache.run)
         self._tracker.install_hooks = installation.install
         transactions.register(self._tracker)

@@ -127,11 +127,13 @@ class Table:
         reference: Its name without the schema, if the query reads it once and has no other relation of
             that name. Otherwise None.
         is_secured_child: Whether ``names`` omits its ancestors, because it has its own row security.
+        is_unqualified: Whether the search path has chosen its schema, also by way of a view in that schema.
     """
 
     names: tuple[str, ...]
     reference: str | None
     is_secured_child: bool = False
+    is_unqualified: bool = False
 
 
 @attrs.frozen
@@ -235,6 +237,8 @@ class _Walk:
         """Return the result, once nothing more is wanted."""
         tables, direct = [], [name for names in self._direct.values() for name in names]
         counts = collections.Counter(name for _, name in [*direct, *self._references.repeated & {*direct}])
+        unqualified = {oid for oid, names in self._direct.items() if not all(schema for schema, _ in names)}
+        searched = {self._relations[oid].schema for oid in unqualified}
         for oid in sorted({*self._direct, *self._indirect}):
             if (relation := self._relations.get(oid)) is None:
                 self._doubts.add("a table was dropped during the load")
@@ -244,7 +248,10 @@ class _Walk:
                 lineage = [relation] if relation.has_row_security else self._lineage(relation)
                 names = tuple(one.full_name for one in lineage)
                 is_secured_child = relation.has_row_security and bool(relation.parents)
-                tables.append(Table(names, relation.name if is_single else None, is_secured_child))
+                is_unqualified = oid in unqualified or (oid in self._indirect and relation.schema in searched)
+                tables.append(
+                    Table(names, relation.name if is_single else None, is_secured_child, is_unqualified)
+                )
         return Reads(tuple(tables), min(self._indirections, default=""), min(self._doubts, default=""))
 
     def _resolve_names(self) -> None:

@@ -148,6 +148,7 @@ def _note_execution(sql: str, parameters: Any, context: Any) -> None:
         equalities.announce(sql, parameters, functools.partial(_find_conditions, context))
     for load in running_loads.get():
         schemas = getattr(context, "execution_options", {}).get("schema_translate_map") or {}
+        load.translated_schemas.update(filter(None, schemas.values()))
         for name in load.tables:
             schema, _, table = name.rpartition(".")
             if translated := schemas.get(schema or None):

@@ -8,7 +8,6 @@ import collections
 import contextlib
 import datetime
 import json
-import logging
 import time
 from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -20,13 +19,15 @@ from pycluster.client.patterns.database import equalities
 from pycluster.client.patterns.database.references import RELATIVE_TIMES, References, find_references
 from pycluster.client.patterns.database.relations import Queries, Reads, find_reads
 from pycluster.client.patterns.database.statement_tags import (
+    Followed,
     UncacheableError,
     ddl_keys,
     dependency_keys,
     followed_tables,
 )
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
-from pycluster.client.patterns.freshness.loads import calling_line, enclosing_loads
+from pycluster.client.patterns.freshness.coverage import check_declared, check_tenant
+from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
     Keys,
@@ -38,11 +39,10 @@ from pycluster.client.patterns.freshness.recording import (
     reject_recordings,
 )
 from pycluster.client.patterns.freshness.rows import Selection
+from pycluster.client.patterns.freshness.subscription import Subscription
+from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 from pycluster.client.patterns.steps.runners import LoopUnavailableError, Runner
 from pycluster.client.patterns.steps.steps import Steps
-
-log = logging.getLogger(__name__)
-
 
 SHAPES_MAX: Final = 1_024
 UNCONFIRMED_SHAPE_TTL_NS: Final = 60_000_000_000
@@ -83,7 +83,6 @@ class _Shape:
 
 
 _shapes: dict[Hashable, _Shape] = {}
-_warned_about_time: set[str] = set()
 
 
 def track(
@@ -106,8 +105,9 @@ def track(
         if running:
             conditions, values = equalities.take(sql, parameters), _flatten(parameters)
             _check(watched, running, references.doubt or _parameter_doubt(values, conditions.texts))
-            _warn_about_current_time(running[-1], values)
-            return (yield from statement.record(running, conditions.selections))
+            _reject_current_time(running, values)
+            if running := recordings():
+                return (yield from statement.record(running, conditions.selections))
     return None
 
 
@@ -148,8 +148,8 @@ def _rejecting() -> Iterator[None]:
 
 
 def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str) -> None:
-    subscription, name = running[-1].subscription, watched.database_name()
-    if name not in (None, subscription.dbname, subscription.database.name):
+    if not _is_connected_to(watched, running[-1].subscription):
+        name = watched.database_name()
         raise UncacheableError(
             f"its loader has read from the database {name}, which is not the followed one; if that is a "
             "pooler's alias, use it in `Database` and `pycluster follow --name`"
@@ -180,22 +180,35 @@ def _parameter_doubt(values: Sequence[object], texts: Sequence[object]) -> str:
     return ""
 
 
-def _warn_about_current_time(load: Recording, values: Sequence[object]) -> None:
-    """Warn about a time from after the start of the load, which therefore is not an argument of the call."""
-    times = [one for one in values if isinstance(one, datetime.datetime)]
-    if not times or load.name in _warned_about_time:
+def _reject_current_time(running: Sequence[Recording], values: Sequence[object]) -> None:
+    """Reject each load that has started before one of the times, which therefore is not its argument."""
+    if not (times := [one for one in values if isinstance(one, datetime.datetime)]):
         return
-    now = datetime.datetime.now(datetime.UTC)
-    elapsed = datetime.timedelta(microseconds=(time.monotonic_ns() - load.started_ns) // 1_000)
+    now, now_ns = datetime.datetime.now(datetime.UTC), time.monotonic_ns()
     naive = now.replace(tzinfo=None), now.astimezone().replace(tzinfo=None)
-    clocks = ((one, clock) for one in times for clock in (naive if one.utcoffset() is None else (now,)))
-    if any(clock - elapsed <= one <= clock for one, clock in clocks):
-        _warned_about_time.add(load.name)
-        log.warning(
-            "%s passes the current time to a query%s, but its result stays cached as time passes; use a "
-            "short TTL, or pass a rounded time as an argument",
-            *(load.name, calling_line()),
-        )
+    ages = [clock - one for one in times for clock in (naive if one.utcoffset() is None else (now,))]
+    for load in running:
+        elapsed = datetime.timedelta(microseconds=(now_ns - load.started_ns) // 1_000)
+        if any(datetime.timedelta() <= age <= elapsed for age in ages):
+            load.reject(
+                "it passes the current time to a query, so it can change without a commit; pass a rounded "
+                "time as an argument, or declare its rows with `db.rows` and use a short TTL"
+            )
+
+
+def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> None:
+    for table in reads.tables:
+        for name in table.names:
+            if table.is_unqualified or name.partition(".")[0] in load.translated_schemas:
+                check_tenant(load, tracker, name)
+
+
+def _is_connected_to(watched: WatchedConnection, subscription: Subscription | None) -> bool:
+    return subscription is not None and watched.database_name() in (
+        None,
+        subscription.dbname,
+        subscription.database.name,
+    )
 
 
 class _Statement:
@@ -206,21 +219,19 @@ class _Statement:
         self._path: tuple[str, ...] = ()
 
     def check_declared(self) -> Actions[None]:
-        """Warn about each table that the query reads, and that a load's list of dependencies omits."""
+        """Compare the query's tables with the declared rows and the key of each enclosing load."""
         loads = [load for load in enclosing_loads() if load.declared and not load.problem]
         if not loads or not self._references.relations:
             return
         shape = yield from self._shape((yield from self._shape_key(b"")))
         for load in loads:
-            declared = {one.selection.table for one in load.declared}
+            tracker = next(
+                (one for one in load.trackers if _is_connected_to(self._watched, one.subscription)), None
+            )
             for table in shape.reads.tables:
-                if declared.isdisjoint(
-                    name for full in table.names for name in (full, full.partition(".")[2])
-                ):
-                    load.declared[0].tracker.warn_once(
-                        f"{load.name} reads {table.names[0]}, which its `depends` omits, so its results can "
-                        "be stale; add the table, or use `depends=db`"
-                    )
+                check_declared(load, None if tracker is None else tracker.subscription, table.names)
+            if tracker is not None:
+                _check_tenants(load, tracker, shape.reads)
 
     def record(
         self, running: Sequence[Recording], found: Sequence[Selection]
@@ -231,9 +242,15 @@ class _Statement:
         if self._references.has_outer_or or max(len(one.versions) for one in running) >= ROW_TAGS_MAX:
             found = ()
         key = yield from self._shape_key(subscription.stamp)
-        shape = yield from self._shape(key)
-        tables = followed_tables(shape.reads, subscription)
-        keys = dependency_keys(last.tracker, subscription, tables, found)
+
+        def resolve() -> Actions[tuple[_Shape, Followed, Keys]]:
+            shape = yield from self._shape(key)
+            tables = followed_tables(shape.reads, subscription)
+            for one in running:
+                _check_tenants(one, one.tracker, shape.reads)
+            return shape, tables, dependency_keys(last.tracker, subscription, tables, found)
+
+        shape, tables, keys = yield from resolve()
         if shape.ddl_versions is not None:
             versions = yield from _read_versions(running, keys)
             needed = _with_leases(last, keys)
@@ -243,9 +260,7 @@ class _Statement:
                 _add(running, keys, versions)
                 return None
             _shapes.pop(key, None)
-            shape = yield from self._shape(key)
-            tables = followed_tables(shape.reads, subscription)
-            keys = dependency_keys(last.tracker, subscription, tables, found)
+            shape, tables, keys = yield from resolve()
         ddl_tags = ddl_keys(subscription, tables)
         pairs = ((one, index) for part in (keys, ddl_tags) for index, group in part.items() for one in group)
         versions = yield from _read_versions(running, group_keys(pairs))

@@ -40,8 +40,11 @@ class Load:
         names: The table names whose meaning the hooks must determine.
         name: The loader's name, for warnings.
         declared: The dependencies to compare the loader's statements with, if any.
+        key: The full key of the value.
 
     Attributes:
+        trackers: The databases whose tables the stored value will depend on.
+        translated_schemas: The schemas that SQLAlchemy's ``schema_translate_map`` has put into queries.
         started_ns: The start, on the monotonic clock.
         problem: Why the result may differ from the committed state at the start, or "".
         line: The :func:`calling_line` that has caused the problem, or "".
@@ -58,9 +61,11 @@ class Load:
     """
 
     def __init__(
-        self, names: Iterable[str] = (), name: str = "", declared: Sequence[Dependency] = ()
+        self, names: Iterable[str] = (), name: str = "", declared: Sequence[Dependency] = (), key: str = ""
     ) -> None:
-        self.name, self.declared = name, declared
+        self.name, self.declared, self.key = name, declared, key
+        self.trackers = {one.tracker for one in declared}
+        self.translated_schemas: set[str] = set()
         self.tables: dict[str, set[str]] = {name: set() for name in names}
         self.search_paths: dict[Hashable, bool] = {}
         self.started_ns, self.problem = time.monotonic_ns(), ""
@@ -97,10 +102,10 @@ class Load:
         if not self.problem:
             self.problem, self.line = problem, calling_line() if self in process_loads else ""
 
-    def warn(self, tracker: FreshnessTracker, key: str) -> None:
+    def warn(self, tracker: FreshnessTracker) -> None:
         """Log why the result is not stored."""
         tracker.warn_once(
-            f"not caching the result of {self.name}, because {self.problem}", f" (key {key}{self.line})"
+            f"not caching the result of {self.name}, because {self.problem}", f" (key {self.key}{self.line})"
         )
 
     @property

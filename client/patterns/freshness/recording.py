@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies, plan_key_checks
+from pycluster.client.patterns.freshness.coverage import check_inner_value
 from pycluster.client.patterns.freshness.listing import decode_listing, encode_listing, listing_in
 from pycluster.client.patterns.freshness.loads import (
     Load,
@@ -65,6 +66,7 @@ class Recording(Load):
         subscription: The subscription that names the tags.
         ttl_ms: How long the value will be stored.
         name: The loader's name, for warnings.
+        key: The full key of the value.
         runner: Sends commands to the cache from the loader's statements.
 
     Attributes:
@@ -74,9 +76,16 @@ class Recording(Load):
     """
 
     def __init__(
-        self, tracker: FreshnessTracker, subscription: Subscription, ttl_ms: int, name: str, runner: Runner
+        self,
+        tracker: FreshnessTracker,
+        subscription: Subscription,
+        ttl_ms: int,
+        name: str,
+        key: str,
+        runner: Runner,
     ) -> None:
-        super().__init__(name=name)
+        super().__init__(name=name, key=key)
+        self.trackers = {tracker}
         self.tracker, self.subscription, self.ttl_ms, self.runner = tracker, subscription, ttl_ms, runner
         self.versions: Versions = {}
         self.is_outdated = self.has_skipped_query = self._has_ended = False
@@ -188,26 +197,34 @@ def discard_recordings() -> None:
         recording.is_outdated = True
 
 
-def pass_outwards(checks: Sequence[PartitionCheck], is_automatic: bool, encoded_tags: bytes) -> None:
-    """Make the caller's recordings depend on a value that another load has produced.
+def pass_outwards(
+    key: str, checks: Sequence[PartitionCheck], is_automatic: bool, encoded_tags: bytes
+) -> None:
+    """Make the caller's recordings depend on a value that another load has produced, and check its tables.
 
     Args:
+        key: The value's full key.
         checks: The checks of the call that got the value.
         is_automatic: Whether that call has automatic dependencies.
         encoded_tags: The value's tag list.
     """
-    for recording in recordings():
-        if is_automatic:
-            listing = listing_in(encoded_tags)
-            keys: Keys = decode_listing(recording.subscription, listing)
-        elif all(one.subscription == recording.subscription for one in checks):
-            listing, keys = b"", {one.partition: one.keys[1:] for one in checks}
-        else:
-            listing, keys = b"", {}
-        if keys:
-            recording.add_input(Input(keys, listing, encoded_tags))
-        else:
-            recording.is_outdated = True
+    listing = listing_in(encoded_tags) if is_automatic else b""
+    for load in running_loads.get():
+        for tracker in load.trackers:
+            subscription = load.subscription if isinstance(load, Recording) else tracker.subscription
+            if subscription is None:
+                continue
+            keys: Keys = {one.partition: one.keys[1:] for one in checks if one.subscription == subscription}
+            if is_automatic:
+                keys = decode_listing(subscription, listing)
+            prefixes = subscription.prefixes
+            tags = [one.removeprefix(prefixes[index]) for index, group in keys.items() for one in group]
+            check_inner_value(load, tracker, key, tags)
+            if isinstance(load, Recording) and load.is_active:
+                if keys and (is_automatic or len(keys) == len(checks)):
+                    load.add_input(Input(keys, listing, encoded_tags))
+                else:
+                    load.is_outdated = True
 
 
 def check_inner_call(databases: Collection[FreshnessTracker]) -> None:

@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from pycluster.client.patterns.freshness.coverage import check_tenant
 from pycluster.client.patterns.freshness.loads import Load, running_loads
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.steps.keys import same_slot_key
@@ -72,6 +73,8 @@ def verify(dependencies: Sequence[Dependency], planned: Resolution | None, load:
         tracker, name = dependency.tracker, dependency.selection.table
         if (subscription := tracker.subscription) is None:
             continue
+        for table in load.tables[name] - {name}:
+            check_tenant(load, tracker, table)
         default = subscription.tables_by_name.get(name)
         expected = (planned or {}).get(name, [name if default is None else default.name])
         if not load.tables[name] and name in subscription.ambiguous_names:

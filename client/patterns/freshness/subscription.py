@@ -4,6 +4,7 @@ Tags are divided into *partitions*. All keys of a partition are in one hash slot
 and slot migration keep a partition's tags consistent with its lease.
 """
 
+import collections
 import functools
 import hashlib
 import json
@@ -202,6 +203,12 @@ class Subscription:
     def ambiguous_names(self) -> frozenset[str]:
         """The names without a schema of the tables that are outside the follower's search path."""
         return frozenset(one.name.partition(".")[2] for one in self.tables if not one.aliases)
+
+    @functools.cached_property
+    def repeated_names(self) -> frozenset[str]:
+        """The names without a schema that tables in several schemas have."""
+        counts = collections.Counter(one.name.partition(".")[2] for one in self.tables)
+        return frozenset(name for name, count in counts.items() if count > 1)
 
     @functools.cached_property
     def prefixes(self) -> tuple[bytes, ...]:

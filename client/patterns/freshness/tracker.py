@@ -88,6 +88,7 @@ class FreshnessTracker:
     Args:
         keys: The database's keys.
         max_lag_ms: The maximum age of a usable lease.
+        keys_identify_tenant: Whether the user has stated that each key identifies its loader's schemas.
 
     Attributes:
         subscription: The subscription at the last poll, if there was one.
@@ -100,8 +101,8 @@ class FreshnessTracker:
         stalled_ms: The time of the last lease that did not advance while a call waited for it.
     """
 
-    def __init__(self, keys: DatabaseKeys, max_lag_ms: int) -> None:
-        self.keys, self.max_lag_ms = keys, max_lag_ms
+    def __init__(self, keys: DatabaseKeys, max_lag_ms: int, *, keys_identify_tenant: bool = False) -> None:
+        self.keys, self.max_lag_ms, self.keys_identify_tenant = keys, max_lag_ms, keys_identify_tenant
         self.subscription: Subscription | None = None
         self.primary = ""
         self.last_commit: Barrier | None = None
