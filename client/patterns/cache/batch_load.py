@@ -41,7 +41,7 @@ itself.
 
 @attrs.define(eq=False)
 class BatchLoad:
-    """The steps for reading several keys that share the same tags and policy.
+    """The steps for reading several keys that share the same tags and policy, but may differ in variant.
 
     Attributes:
         read_through: The cache's read-through logic.
@@ -79,7 +79,7 @@ class BatchLoad:
             led, followed, unshared = dict[Any, InFlightLoad](), dict[Any, InFlightLoad](), []
             own = set(_active_flights.get())
             for name in remaining:
-                flight, is_leader = self.read_through.flights.join(self.requests[name].key)
+                flight, is_leader = self._join_flight(name)
                 if is_leader:
                     led[name] = flight
                     own.add(flight)
@@ -97,6 +97,10 @@ class BatchLoad:
             count(first, "misses", refreshed)
             count(first, "hits", len(due) - refreshed)
         return {name: self._found[name] for name in self.requests if self._found[name] is not _ABSENT}
+
+    def _join_flight(self, name: Any) -> tuple[InFlightLoad, bool]:
+        request = self.requests[name]
+        return self.read_through.flights.join(request.key, request.tags.variant)
 
     def _read(self, names: Iterable[Any]) -> Steps[dict[Any, ReadResult]]:
         """Read the keys and record usable values in `_found`. Return an empty dict if the cluster is
@@ -165,7 +169,7 @@ class BatchLoad:
         """Reload the values that no other caller is refreshing, and return their number."""
         led, ruled_out = dict[Any, InFlightLoad](), (yield from self._ruled_out(due))
         for name in (name for name in due if name not in ruled_out):
-            flight, is_leader = self.read_through.flights.join(self.requests[name].key)
+            flight, is_leader = self._join_flight(name)
             if is_leader:
                 led[name] = flight
         try:
@@ -176,7 +180,7 @@ class BatchLoad:
             claims = {name: claim for name, claim in zip(led, marked, strict=True) if claim is not None}
             if names := list(claims):
                 first = self.requests[names[0]]
-                tags = yield from first.tags.ensure_versions(first.policy.ttl_ms + first.policy.stale_ms)
+                tags = yield from _ensure_versions(first)
                 yield from self._load(names, led, claims, tags)
             return len(names)
         finally:
@@ -270,7 +274,7 @@ class BatchLoad:
                     claims[name].raw = one.raw + claims[name].token  # the previous holder may still finish
             if not claims:
                 return b"", {}
-            tags = yield from first.tags.ensure_versions(first.policy.ttl_ms + first.policy.stale_ms)
+            tags = yield from _ensure_versions(first)
             swaps = [Swap(one.key, current[name].raw, one.raw, LOCK_TTL_MS) for name, one in claims.items()]
             claimed = yield from locks.cas.swap_many(swaps)
             return tags, {
@@ -316,8 +320,8 @@ class BatchLoad:
             verified_tags = tags if isinstance(exc, Exception) else None
             sent_at, intact = yield from self._store_and_unlock(locks, swaps, verified_tags)
             if intact.issuperset(names):  # any of the keys may have caused the error
-                for flight in flights.values():
-                    flight.mark_verified(sent_at, first.tags)
+                for name, flight in flights.items():
+                    flight.mark_verified(sent_at, self.requests[name].tags)
             if isinstance(exc, Exception):
                 failed = LoadOutcome(
                     error=exc, batch_keys=frozenset(self.requests[name].key for name in names)
@@ -326,7 +330,7 @@ class BatchLoad:
             raise
         sent_at, intact = yield from self._store_and_unlock(claims, swaps, tags)
         for name in intact:
-            flights[name].mark_verified(sent_at, first.tags)
+            flights[name].mark_verified(sent_at, self.requests[name].tags)
         self._found |= {name: loaded.get(name, _ABSENT) for name in names}
         self._complete_flights(names, led, {name: LoadOutcome(one) for name, one in encoded.items()})
 
@@ -335,6 +339,7 @@ class BatchLoad:
     ) -> tuple[Entry, int]:
         """Return the encoded value for ``name`` and its TTL. A TTL of 0 means that it is not stored."""
         requests = self.requests[name]
+        tags = requests.tags.variant + tags
         if name in loaded:
             encoded, fresh_ms = self.read_through.encode(requests, loaded[name], started_us, tags)
         else:
@@ -355,8 +360,13 @@ class BatchLoad:
         try:
             applied = yield from self.read_through.load_locks.cas.swap_many([*changes.values()], cleanup=True)
             first = next(iter(self.requests.values()))
-            if changes and tags is not None and (yield from first.tags.has_versions(tags)):
+            if changes and tags is not None and (yield from first.tags.without_variant().has_versions(tags)):
                 intact = {name for name, is_applied in zip(changes, applied, strict=True) if is_applied}
         except ClusterError as exc:
             self.read_through.handle_cluster_error(exc, next(iter(changes.values())).key)
         return sent_at, intact
+
+
+def _ensure_versions(request: CacheRequest) -> Steps[bytes]:
+    """Return the encoded tag versions that all values of a batch share."""
+    return request.tags.without_variant().ensure_versions(request.policy.ttl_ms + request.policy.stale_ms)

@@ -22,8 +22,8 @@ from pycluster.client.patterns.cache.cached_function import (
     check_guard_without_dependencies,
     copy_function_metadata,
 )
-from pycluster.client.patterns.cache.call_keys import batch_key, check_id_placeholder
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
+from pycluster.client.patterns.cache.key_templates import BatchKeys
 from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, name_of_loader
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
@@ -171,6 +171,7 @@ class Cache:
         ttl: Duration,
         *,
         key: str | None = None,
+        ignore: Sequence[str] = (),
         tags: Sequence[str] = (),
         guard: GuardCheck | None = None,
         depends: Sequence[Rows] | DependencySource = (),
@@ -182,6 +183,8 @@ class Cache:
             ttl: How long a result stays fresh, in seconds or as a timedelta.
             key: A key template with parameter names in braces, such as ``"user:{user_id}"``. By default, the
                 key is derived from the function's name and all arguments.
+            ignore: The parameters and captured variables to leave out of the key, such as ``["session"]``.
+                The result must not depend on them.
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
             depends: A :class:`Database`, to invalidate the result whenever something changes that the
@@ -208,6 +211,7 @@ class Cache:
                     self._serializer,
                     guard,
                     depends,
+                    ignore,
                 ),
             )
 
@@ -282,19 +286,19 @@ class Cache:
             policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
-            UsageError: ``key`` has no placeholder for the identifier.
+            UsageError: ``key`` has no placeholder for the identifier, or a tag has one.
         """
-        check_id_placeholder(key)
+        batch_keys = BatchKeys(self.prefix, key, tags)
         if isinstance(guard, GuardCheck):
             raise UsageError("get_or_load_many() checks each identifier: pass the guard without for_id()")
         names = list(dict.fromkeys(keys))
         if not self.enabled:
             return dict(loader(names))
         get_shape = functools.partial(shape_at_call_time, loader, self._native, many=True)
-        common = Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape
+        common = Policy.of(ttl, **policy), get_shape
         request = {
             name: CacheRequest(
-                self.prefix + batch_key(key, name),
+                *batch_keys.identify(name),
                 *common,
                 None if guard is None else guard.for_id(cast(GuardId, name)),
             )

@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache.arguments import TEXT_LENGTH_MAX
 from pycluster.client.patterns.cache.background import check_background_without_dependencies, check_immutable
-from pycluster.client.patterns.cache.call_keys import ARGS_LENGTH_MAX, CallKeys
+from pycluster.client.patterns.cache.call_keys import CallKeys
 from pycluster.client.patterns.cache.counts import FUNCTION_TOTALS, CacheCounters
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
 from pycluster.client.patterns.cache.holders import watch_pools
@@ -94,6 +95,7 @@ class CachedFunction:
         guard: The penetration guard, whose ID is a template, or None.
         depends: The database rows that the results depend on. Their values may be templates. A database
             selects automatic dependencies.
+        ignore: The parameters and captured variables to leave out of the key.
     """
 
     def __init__(
@@ -107,10 +109,11 @@ class CachedFunction:
         serializer: Serializer,
         guard: GuardCheck | None = None,
         depends: Iterable[Rows] | DependencySource = (),
+        ignore: Sequence[str] = (),
     ) -> None:
         watch_pools()
         self.function, self._name = function, name_of_loader(function)
-        self._keys = CallKeys(function, key, tags, prefix, registry)
+        self._keys = CallKeys(function, key, tags, prefix, registry, ignore)
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
         self._prefix, self._policy = prefix, policy
@@ -161,7 +164,7 @@ class CachedFunction:
         request = self._requests.get(memo_key)
         if request is None:
             request = self._build_request(args, kwargs, key, passed)
-            if sum([len(one) for one in (*args, *kwargs.values()) if type(one) is str]) <= ARGS_LENGTH_MAX:
+            if sum([len(one) for one in (*args, *kwargs.values()) if type(one) is str]) <= TEXT_LENGTH_MAX:
                 if len(self._requests) >= MEMOIZED_REQUESTS_MAX:
                     self._requests.clear()
                 self._requests[memo_key] = request

@@ -1,30 +1,18 @@
 """Builds the cache key and tags of a call from its arguments."""
 
-import functools
-import hashlib
 import inspect
-import logging
-import re
+import json
 import string
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.naming import (
-    PRIMITIVE_TYPES,
-    FunctionName,
-    FunctionRegistry,
-    argument_repr,
-    type_marks,
-)
+from pycluster.client.patterns.cache.arguments import NoEncodingError, encode_argument, has_encoding, shorten
+from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
+from pycluster.client.patterns.cache.naming import FunctionName, FunctionRegistry, signature_of
 from pycluster.client.patterns.cache.tags import encode_variant
 
-log = logging.getLogger(__name__)
-
-ARGS_LENGTH_MAX: Final = 200
-"""Longer argument strings are hashed, because keys use memory too."""
-_ADDRESS_TEXT: Final = " object at 0x"
 _MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
 
@@ -38,10 +26,14 @@ class CallKeys:
         tags: Tag templates in the same format.
         prefix: Prepended to every key.
         registry: The registry of the cache's functions, used to detect key collisions.
+        ignore: The parameters and captured variables that do not affect the result.
+
+    Attributes:
+        fixed_prefix: The text after ``prefix`` with which all of the function's keys start. It may be empty.
 
     Raises:
-        UsageError: a template refers to an unknown parameter, or a template is required because the function
-            takes ``self`` or cannot be distinguished from another function.
+        UsageError: a template or ``ignore`` has an unknown name, or a template is required because the
+            function depends on an object or cannot be distinguished from another function.
     """
 
     def __init__(
@@ -51,41 +43,38 @@ class CallKeys:
         tags: Sequence[str],
         prefix: str = "",
         registry: FunctionRegistry | None = None,
+        ignore: Sequence[str] = (),
     ) -> None:
         if isinstance(tags, str):
             raise UsageError(f"tags must be a list of templates, not a string; use [{tags!r}]")
-        try:
-            self._signature = inspect.signature(function)
-        except ValueError as exc:  # some functions implemented in C have no signature
-            raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
-        function_name = FunctionName.of(function)
-        self._function = name = function_name.text
+        if isinstance(ignore, str):
+            raise UsageError(f"ignore must be a list of names, not a string; use [{ignore!r}]")
+        self._signature, self._ignore = signature_of(function), tuple(ignore)
+        self._function = function_name = FunctionName.of(function, self._ignore)
         parameters = self._signature.parameters
-        self._inputs: dict[str, None] = dict.fromkeys(parameters if template is None else ())
+        self._keyed = tuple(name for name in parameters if name not in self._ignore)
+        self._inputs: dict[str, None] = dict.fromkeys(self._keyed if template is None else ())
         for text in (*(() if template is None else (template,)), *tags):
             self._add_template(text)
-        if template is None and next(iter(parameters), None) in ("self", "cls"):
-            short = name.rpartition(".")[2]
-            raise UsageError(
-                f'{name} is a method and needs an explicit key, such as key="{short}:{{self.id}}"'
-            )
+        self._check_ignore(template)
         if template is None:
-            _check_auto_key(function_name, parameters)
+            self._check_default_key()
         if registry is not None:
             if template is None:
                 registry.add(function_name)
             else:
-                registry.add_template(template, name)
-        self._template, self._tags = template, tuple(tags)
-        self._inner_fields = _inner_fields(template or "")
+                registry.add_template(template, function_name.text)
+        self._template = None if template is None else KeyTemplate(template)
+        self._tags = tuple(tags)
         # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._names = tuple(parameters) if simple else None
         self._defaults = {name: one.default for name, one in parameters.items()}
         self._count = len(parameters) if simple else None
-        self._prefix, self._name = prefix, prefix + name
-        self._function_marks = function_name.type_marks
-        self._variant = encode_variant(self._function_marks)
+        self._keyed_count = self._count if len(self._keyed) == self._count else None
+        self.fixed_prefix = self._template.fixed_prefix if self._template else f"{function_name.text}:"
+        self._prefix, self._start = prefix, prefix + self.fixed_prefix
+        self._variant = encode_variant(function_name.marks)
         self._variadic = next((one.name for one in parameters.values() if one.kind is one.VAR_POSITIONAL), "")
 
     def key(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
@@ -100,26 +89,19 @@ class CallKeys:
         See :attr:`~pycluster.client.patterns.cache.tags.Tags.variant`.
         """
         if self._template is not None:
+            text, variant = self._template.fill(self._bind(args, kwargs))
+            return self._prefix + text, variant
+        if kwargs or len(args) != self._keyed_count:
             bound = self._bind(args, kwargs)
-            text = self._template.format_map(bound)
-            if _ADDRESS_TEXT in text:
-                _reject_addresses(self._template, (), bound)
-            return self._prefix + text, _template_variant(
-                self._inner_fields, bound
-            ) if self._inner_fields else b""
-        if len(args) == 1 and type(args[0]) is int and not kwargs and self._count == 1:
-            return f"{self._name}:{args[0]}", self._variant  # fast path for the most common call
-        if kwargs or self._names is None or len(args) != len(self._names):
-            named = self._bind(args, kwargs).items()
-            args = tuple([list(one) if name == self._variadic else one for name, one in named])
-        text = ",".join(
-            [repr(one) if type(one) in PRIMITIVE_TYPES else self._argument_text(one) for one in args]
-        )
-        if len(text) > ARGS_LENGTH_MAX:
-            text = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
-        marks = "" if PRIMITIVE_TYPES.issuperset(map(type, args)) else type_marks(list(args))
-        variant = encode_variant(self._function_marks + marks) if marks else self._variant
-        return f"{self._name}:{text}", variant
+            args = tuple([list(bound[one]) if one == self._variadic else bound[one] for one in self._keyed])
+        elif len(args) == 1 and type(args[0]) is int:
+            return f"{self._start}{args[0]}", self._variant  # fast path for the most common call
+        try:
+            text, marks = encode_argument(list(args))
+        except NoEncodingError as exc:
+            raise self._argument_error(dict(zip(self._keyed, args, strict=True)), exc) from None
+        variant = encode_variant(self._function.marks + marks) if marks else self._variant
+        return self._start + shorten(text[1:-1]), variant
 
     def tags(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the tags for a call."""
@@ -136,7 +118,7 @@ class CallKeys:
         That function returns None if ``accepts`` rejects the value of a placeholder.
         """
         self._add_template(template)
-        fields, resolver = _placeholder_names(template), string.Formatter()
+        fields, resolver = placeholder_names(template), string.Formatter()
         if not fields:
             raise UsageError(
                 f'template {template!r} must contain a parameter in braces, such as "{{user_id}}"'
@@ -160,7 +142,7 @@ class CallKeys:
         if type(value) is not str:
             return lambda _args, _kwargs: value
         self._add_template(value)
-        fields, resolver = _placeholder_names(value), string.Formatter()
+        fields, resolver = placeholder_names(value), string.Formatter()
         if fields and value == f"{{{fields[0]}}}":
             if fields[0].isidentifier():
                 return lambda args, kwargs: self._bind(args, kwargs)[fields[0]]
@@ -182,11 +164,12 @@ class CallKeys:
     def _add_template(self, template: str) -> None:
         """Record the parameters that a template uses. Raises UsageError if the function lacks one."""
         parameters, used = self._signature.parameters, set(self._inputs)
-        for field in _placeholder_names(template):
-            name = field.partition(".")[0].partition("[")[0]
+        for field in placeholder_names(template):
+            name = parameter_of(field)
             if name not in parameters:
                 raise UsageError(
-                    f"template {template!r} refers to {{{field}}}, but {self._function} has no such parameter"
+                    f"template {template!r} refers to {{{field}}}, but {self._function.text} has no such "
+                    "parameter"
                 )
             used.add(name)
         self._inputs = {name: None for name in parameters if name in used}
@@ -209,116 +192,71 @@ class CallKeys:
         bound.apply_defaults()
         return bound.arguments
 
-    def _argument_text(self, value: Any) -> str:
-        """Return a stable string representation of an argument. Raises UsageError if there is none."""
-        try:
-            text = argument_repr(value)
-        except RecursionError:  # self-referential value
-            text = None
-        if text is None:
-            raise UsageError(
-                f"cannot derive a cache key for {self._function} from an argument of type "
-                f'{type(value).__name__}; pass an explicit key, such as key="user:{{user.id}}"'
+    def _check_ignore(self, template: str | None) -> None:
+        """Raise UsageError if ``ignore`` has a name that is unknown, or that the key template uses."""
+        used = set(map(parameter_of, placeholder_names(template or "")))
+        for name in self._ignore:
+            if name not in self._signature.parameters and name not in self._function.ignored:
+                raise UsageError(
+                    f"ignore lists {name!r}, but {self._function.text} has no such parameter or captured "
+                    "variable"
+                )
+            if name in used:
+                raise UsageError(f"ignore lists {name!r}, but the key {template!r} uses it; remove one")
+
+    def _check_default_key(self) -> None:
+        """Raise UsageError if the results depend on an object that may differ between processes."""
+        function, parameters = self._function, self._signature.parameters
+        if (receiver := next(iter(parameters), None)) in ("self", "cls") and receiver in self._keyed:
+            # A subclass can inherit the method, and override what it calls.
+            fields = (
+                ["self.__class__.__qualname__", "self.id"] if receiver == "self" else ["cls.__qualname__"]
             )
-        return text
-
-
-def _inner_fields(template: str) -> list[tuple[str, str]]:
-    """Return each placeholder except the last, with the text that separates it from the next."""
-    fields: list[tuple[str, str]] = []
-    for literal, name, spec, conversion in string.Formatter().parse(template):
-        if fields:
-            fields[-1] = fields[-1][0], fields[-1][1] + literal
-        if name is not None:
-            fields.append((f"{{{name}{f'!{conversion}' if conversion else ''}:{spec}}}", ""))
-    return fields[:-1]
-
-
-def _template_variant(fields: Sequence[tuple[str, str]], bound: Mapping[str, Any]) -> bytes:
-    """Tell apart calls such as ``("a:b", "c")`` and ``("a", "b:c")`` for the template ``"{x}:{y}"``.
-
-    Only the call whose arguments end at the first separators has no variant.
-    """
-    texts = [(field.format_map(bound), separator) for field, separator in fields]
-    if all((text + separator).find(separator) == len(text) for text, separator in texts):
-        return b""
-    return encode_variant(str([len(text) for text, _ in texts]))
-
-
-def _check_auto_key(function_name: FunctionName, parameters: Mapping[str, inspect.Parameter]) -> None:
-    """Raise UsageError if a function's results depend on an object that may differ between processes."""
-    if "self" in function_name.unrepresentable:
-        raise UsageError(
-            f"{function_name.text} is bound to an object and needs an explicit key, "
-            'such as key="user:{user_id}"'
-        )
-    defaults = [
-        name
-        for name, one in parameters.items()
-        if one.default is not one.empty and argument_repr(one.default) is None
-    ]
-    if function_name.captured:
-        # Only warn: this is usually a connection whose identity is irrelevant, and existing programs must
-        # keep working.
-        log.warning(
-            "%s depends on %s, which is not part of its cache key: processes with a different "
-            "value will share its results unless you pass an explicit key",
-            function_name.text,
-            " and ".join(function_name.captured),
-        )
-    if unrepresentable := [*function_name.unrepresentable, *defaults]:
-        raise UsageError(
-            f"{function_name.text} depends on {' and '.join(unrepresentable)}, "
-            "which may differ between processes; "
-            'pass an explicit key, such as key="user:{user_id}"'
-        )
-
-
-def batch_key(template: str, name: Any) -> str:
-    """Fill in a multi-key template. Raises UsageError if the key would contain a memory address."""
-    text = template.format(name)
-    if _ADDRESS_TEXT in text:
-        _reject_addresses(template, (name,), {})
-    return text
-
-
-def _reject_addresses(template: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
-    """Raise UsageError if a placeholder formats as a memory address, which a later object can reuse."""
-    for field in _placeholder_names(template):
-        is_unnamed = field[:1] in ("", ".", "[")
-        value = string.Formatter().get_field(f"0{field}" if is_unnamed else field, args, kwargs)[0]
-        if _ADDRESS_TEXT in format(value) and _has_address(value):
+            condition = " if `id` identifies the object" if receiver == "self" else ""
+            suggestion = self._suggest([*fields, *self._keyed[1:]], condition)
+            raise UsageError(f"{function.text} is a method and needs an explicit key{suggestion}")
+        if "self" in function.unrepresentable:
             raise UsageError(
-                f"key template {template!r} formats {{{field}}} as a memory address, which different objects "
-                'can share; name an attribute instead, such as "{user.id}"'
+                f"{function.text} is bound to an object and needs an explicit key template that identifies "
+                "the object and has all parameters"
+            )
+        defaults = {name: parameters[name].default for name in self._keyed}
+        names = [
+            *function.unrepresentable,
+            *function.keyless,
+            *(
+                name
+                for name, one in defaults.items()
+                if one is not inspect.Parameter.empty and not has_encoding(one)
+            ),
+        ]
+        if names:
+            variables = [name.rpartition(".")[2] for name in names]
+            raise UsageError(
+                f"{function.text} depends on {' and '.join(names)}, which cannot be part of a cache key and "
+                f"may differ between processes; if the result is the same for every such object, pass "
+                f"{self._suggest_ignore(variables)}, and otherwise an explicit key template that identifies "
+                "the object and has all parameters"
             )
 
-
-def _has_address(value: Any) -> bool:
-    if isinstance(value, (list, tuple, set, frozenset, dict)):
-        return any(map(_has_address, value.items() if isinstance(value, dict) else value))
-    return repr(value) == object.__repr__(value)
-
-
-@functools.lru_cache(maxsize=256)
-def check_id_placeholder(template: str) -> None:
-    """Raise UsageError unless a multi-key template identifies each value with a ``{}`` placeholder."""
-    fields = _placeholder_names(template)
-    names = [re.split(r"[.\[]", field, maxsplit=1)[0] for field in fields]
-    if names != [""] and not (names and set(names) == {"0"}):
-        raise UsageError(
-            f"key template {template!r} must identify each value with an unnamed placeholder, such as "
-            f'"user:{{}}"'
+    def _argument_error(self, arguments: Mapping[str, Any], cause: NoEncodingError) -> UsageError:
+        refused = [name for name, value in arguments.items() if not has_encoding(value)]
+        suggestion = " template that identifies it"
+        if all(has_encoding(getattr(arguments[name], "id", NotImplemented)) for name in refused):
+            fields = [f"{name}.id" if name in refused else name for name in arguments]
+            suggestion = self._suggest(fields, " if `id` identifies the object")
+        return UsageError(
+            f"cannot derive a cache key for {self._function.text} from {' and '.join(refused)}, because "
+            f"{cause} has no exact encoding; if the result does not depend on it, pass "
+            f"{self._suggest_ignore(refused)}, and otherwise an explicit key{suggestion}"
         )
 
+    def _suggest(self, fields: Sequence[str], condition: str) -> str:
+        """Suggest a key with these placeholders, unless the function also depends on captured values."""
+        if "[" in self._function.text or self._function.captured or "<lambda>" in self._function.text:
+            return " template that has all parameters and identifies the captured values"
+        placeholders = "".join(f":{{{field}}}" for field in fields)
+        return f', such as key="{self._function.text}{placeholders}"{condition}'
 
-def _placeholder_names(template: str) -> list[str]:
-    """Return the placeholder names in a template. Raises UsageError if the template is invalid."""
-    if not isinstance(template, str):
-        raise UsageError(
-            f'key and tags must be strings, such as "user:{{user_id}}", not {type(template).__name__}'
-        )
-    try:
-        return [field for _, field, _, _ in string.Formatter().parse(template) if field is not None]
-    except ValueError as exc:
-        raise UsageError(f"invalid template {template!r}: {exc}") from exc
+    def _suggest_ignore(self, names: Sequence[str]) -> str:
+        return f"ignore={json.dumps(list(dict.fromkeys([*self._ignore, *names])), ensure_ascii=False)}"

@@ -234,7 +234,11 @@ class Lookup:
 
         def decode(values: Sequence[Any]) -> tuple[Callable[[], Any], int] | None:
             raw, *versions = (None if value is None else encode(value) for value in values)
-            found = None if raw is None else parse_if_tagged(raw, request.tags.encode_versions(versions))
+            found = (
+                None
+                if raw is None
+                else request.tags.parse_if_valid(raw, request.tags.encode_versions(versions))
+            )
             if found is None or found.flags & (FLAG_ERROR | FLAG_MULTIPART | FLAG_UNCONFIRMED):
                 return None
             # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
@@ -415,18 +419,19 @@ class Lookup:
         return (yield from self._parse_stored_value(request, raw, tag_versions))
 
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
-        """Read several keys that have the same tags and no dependencies in one round trip."""
+        """Read several keys with the same tags, any variants and no dependencies in one round trip."""
         tags = request[0].tags.read_commands
         reads = KeyReads(request[0].tags.keys + [one.key for one in request])
         may_skip = self.may_bypass and self._breaker.is_open
         replies = (yield from send_to_available(self._breaker, reads)) if may_skip else (yield SendAll(reads))
-        tag_versions = request[0].tags.encode_versions(replies[: len(tags)])
+        common = request[0].tags.without_variant().encode_versions(replies[: len(tags)])
         seen: list[ReadResult | None] = []
         for one, raw in zip(request, replies[len(tags) :], strict=True):
             if isinstance(raw, ClusterError):  # an unavailable shard, or a key of another data type
                 self.handle_read_error(raw, one.key)
                 seen.append(None)
                 continue
+            tag_versions = None if common is None else one.tags.variant + common
             entry = None if raw is None else parse_if_tagged(raw, tag_versions)
             if entry is not None and not entry.flags & _FLAGS_WITH_MORE_READS:
                 seen.append(ReadResult(raw, entry))
@@ -447,7 +452,7 @@ class Lookup:
             if found.flags & FLAG_UNWRITTEN:
                 is_current = yield from unwritten.verify(request.key, found, self._now_ms())
                 return ReadResult(raw, found) if is_current else ReadResult()
-            if parse_if_tagged(raw, tag_versions) is not None:
+            if request.tags.parse_if_valid(raw, tag_versions) is not None:
                 return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
             if is_redis_py_lock_token(raw):

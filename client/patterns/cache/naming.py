@@ -1,140 +1,33 @@
-"""Stable string representations for cache keys: equal values give the same string in every process."""
+"""Names a cached function in its default keys, and detects functions whose keys would collide."""
 
-import collections
+import annotationlib
 import dataclasses
-import datetime
-import decimal
-import enum
 import functools
 import hashlib
 import inspect
 import logging
 import re
 import types
-import uuid
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection
 from pathlib import PurePath
 from typing import Any, Final
 
 import attrs
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache.arguments import (
+    PRIMITIVE_BASES,
+    REPR_TYPES,
+    Encoding,
+    NoEncodingError,
+    encode_argument,
+    has_encoding,
+    qualified_name,
+)
 
 log = logging.getLogger(__name__)
 
-PRIMITIVE_TYPES: Final = frozenset({int, str, float, bool, bytes, type(None)})
-_STABLE_REPR_TYPES: Final = (
-    datetime.date,
-    datetime.time,
-    datetime.timedelta,
-    decimal.Decimal,
-    uuid.UUID,
-    enum.Enum,
-)
-_PRIMITIVE_BASE_TYPES: Final = (str, bytes, bool, int, float)
-_SCRIPT_MODULES: Final = ("__main__", "__mp_main__")
-"""The module names that all scripts share. The second is that of a ``multiprocessing`` child."""
-
-
-def stable_repr(value: Any) -> str | None:
-    """Return the stable string for a primitive value or a collection of them, or None if there is none."""
-    return _format_value(value, stable_repr)
-
-
-def argument_repr(value: Any) -> str | None:
-    """Like :func:`stable_repr`, but for a call argument, which may also contain value objects.
-
-    Function names do not use this, because a value object in a closure may be mutable state, such as
-    settings.
-    """
-    fields = _fields_of(value)
-    if fields is None:
-        return _format_value(value, argument_repr)
-    text = argument_repr(fields)
-    if text is None:
-        return None
-    # Hashed, because fields may hold secrets that any user allowed to list keys could read.
-    digest = hashlib.blake2b(text.encode("utf-8", "surrogateescape"), digest_size=20).hexdigest()
-    return f"{type(value).__module__}.{type(value).__qualname__}({digest})"
-
-
-def type_marks(value: Any) -> str:
-    """Describe the types that :func:`argument_repr` leaves out: the classes of tuples, enums and multi-dicts,
-    and their places in ``value``. Return "" if there are none.
-    """
-    if type(value) in PRIMITIVE_TYPES:
-        return ""
-    kind = f"{type(value).__module__}.{type(value).__qualname__}"
-    if isinstance(value, enum.Enum):
-        return kind
-    if isinstance(value, (list, tuple)):
-        marks = [f"{index}={mark}" for index, one in enumerate(value) if (mark := type_marks(one))]
-    elif isinstance(value, (set, frozenset)):
-        marks = sorted(f"{argument_repr(one)}={mark}" for one in value if (mark := type_marks(one)))
-    elif isinstance(value, dict):
-        pairs = ((key, type_marks([key, item])) for key, item in _items_of(value))
-        marks = sorted(f"{argument_repr(key)}={mark}" for key, mark in pairs if mark)
-    else:
-        return type_marks(_fields_of(value))
-    text = f"[{','.join(marks)}]" if marks else ""
-    return kind + text if isinstance(value, tuple) or _is_multi_dict(value) else text
-
-
-def _is_multi_dict(value: object) -> bool:
-    return isinstance(value, dict) and callable(getattr(type(value), "lists", None))
-
-
-def _items_of(value: Any) -> Iterable[tuple[Any, Any]]:
-    """Return all items of a dict. In Django's and Werkzeug's multi-dicts, ``items`` has one value per key."""
-    if not _is_multi_dict(value):
-        return list(value.items())
-    return [(key, group[0] if len(group) == 1 else tuple(group)) for key, group in value.lists()]
-
-
-def _fields_of(value: Any) -> Any:
-    """Return the state of a pydantic model, or of a dataclass or attrs instance that is hashed by value.
-    Return None for any other object.
-    """
-    kind: Any = type(value)
-    if isinstance(value, (*_STABLE_REPR_TYPES, *_PRIMITIVE_BASE_TYPES, list, tuple, set, frozenset, dict)):
-        return None
-    if hasattr(kind, "model_validate") and hasattr(kind, "model_fields"):
-        fields = {name: getattr(value, name) for name in kind.model_fields}
-        return [fields, value.model_extra, value.model_fields_set, value.__pydantic_private__]
-    if kind.__hash__ in (None, object.__hash__):
-        return None
-    if dataclasses.is_dataclass(kind):
-        return {one.name: getattr(value, one.name) for one in dataclasses.fields(kind)}
-    return attrs.asdict(value, recurse=False) if attrs.has(kind) else None
-
-
-def _format_value(value: Any, item_text: Callable[[Any], str | None]) -> str | None:
-    if type(value) in PRIMITIVE_TYPES or isinstance(value, _STABLE_REPR_TYPES):
-        return repr(value)
-    for base in _PRIMITIVE_BASE_TYPES:
-        if isinstance(value, base):  # such as Django's SafeString
-            return base.__repr__(value)
-    if isinstance(value, (list, tuple)):
-        return _join_reprs("[", map(item_text, value), "]")
-    if isinstance(value, (set, frozenset)):
-        texts = [item_text(one) for one in value]
-        if not texts:
-            return "set()"  # unlike an empty dict
-        return None if None in texts else f"{{{','.join(sorted(map(str, texts)))}}}"
-    if isinstance(value, dict):
-        items = [
-            _join_reprs("", (item_text(key), item_text(item)), "", ":") for key, item in _items_of(value)
-        ]
-        order = list if isinstance(value, collections.OrderedDict) else sorted
-        return None if None in items else f"{{{','.join(order(map(str, items)))}}}"
-    return None
-
-
-def _join_reprs(
-    start: str, texts: Iterator[str | None] | tuple[str | None, ...], end: str, separator: str = ","
-) -> str | None:
-    found = list(texts)
-    return None if None in found else f"{start}{separator.join(map(str, found))}{end}"
+_LOGGING_PACKAGES: Final = ("loguru", "structlog")
 
 
 @attrs.define
@@ -148,48 +41,53 @@ class FunctionName:
         text: The name.
         unrepresentable: Bound values without a stable representation, such as a method's receiver. These
             require an explicit key.
-        captured: Closure variables without a stable representation, such as a connection, and their values.
+        captured: The closure variables that are not part of the name, and their values.
+        keyless: Those of them that are not part of the marks either, such as a connection.
+        ignored: The variables that ``ignore`` has excluded.
         source: The file and line of the definition, to detect two functions of the same name in one file.
         module_identity: The module's globals and spec. One of them changes when the module is reloaded or a
             script is rerun, which redefines all its functions.
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
-        type_marks: The :func:`type_marks` of the values in the name, and the :func:`_script_mark`.
+        marks: The marks of the values in the name, the captured value objects, and the :func:`_script_mark`.
     """
 
     text: str
     unrepresentable: list[str] = attrs.field(factory=list)
     captured: dict[str, Any] = attrs.field(factory=dict)
+    keyless: list[str] = attrs.field(factory=list)
+    ignored: set[str] = attrs.field(factory=set)
     source: tuple[str, int] | None = None
     module_identity: tuple[Any, Any] = attrs.field(default=(None, None), repr=False)
     inner: Any = None
     wrappers: tuple[str, ...] = ()
-    type_marks: str = ""
+    marks: str = ""
+    _ignore: Collection[str] = ()
 
     @classmethod
-    def of(cls, function: Callable[..., Any]) -> FunctionName:
-        """Derive the name of a function or other callable."""
+    def of(cls, function: Callable[..., Any], ignore: Collection[str] = ()) -> FunctionName:
+        """Derive the name of a function or other callable, without the variables in ``ignore``."""
         if isinstance(function, functools.partial):
-            name = cls.of(function.func)
+            name = cls.of(function.func, ignore)
             for position, value in enumerate(function.args):
                 name._add(f"argument {position}", value)
             # A keyword that names a parameter becomes its default, and so is part of each call's key.
-            parameters = inspect.signature(function).parameters if function.keywords else {}
+            parameters = signature_of(function).parameters if function.keywords else {}
             for keyword, value in sorted(function.keywords.items()):
                 if keyword not in parameters or parameters[keyword].default is not value:
                     name._add(keyword, value, is_captured=True)
             return name
         if isinstance(function, types.MethodType):
-            name, owner = cls.of(function.__func__), function.__self__
-            owner_name = f"{owner.__module__}.{owner.__qualname__}" if isinstance(owner, type) else "<object>"
+            name, owner = cls.of(function.__func__, ignore), function.__self__
+            owner_name = qualified_name(owner) if isinstance(owner, type) else "<object>"
             # else the name already identifies the class
             if "<" in owner_name or name.text != f"{owner_name}.{function.__name__}":
                 name._add("self", owner)
             return name
         try:
-            name = cls(f"{function.__module__}.{function.__qualname__}")
+            name = cls(qualified_name(function), ignore=ignore)
         except AttributeError:
-            return cls(f"{type(function).__module__}.{type(function).__qualname__}", ["self"])
+            return cls(qualified_name(type(function)), ["self"], ignore=ignore)
         if isinstance(function, types.FunctionType):
             name.module_identity = function.__globals__, function.__globals__.get("__spec__")
             defined = function
@@ -200,9 +98,9 @@ class FunctionName:
                 defined = name.inner
             if isinstance(defined, types.FunctionType):
                 name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
-                name.type_marks += _script_mark(defined)
+                name.marks += _script_mark(defined)
         elif hasattr(function, "__wrapped__"):  # another cached function, or functools.cache
-            return cls.of(function.__wrapped__)
+            return cls.of(function.__wrapped__, ignore)
         elif not isinstance(
             owner := getattr(function, "__self__", None), (types.ModuleType, type, type(None))
         ):
@@ -216,40 +114,83 @@ class FunctionName:
             try:
                 self._add(variable, cell.cell_contents, is_captured=True)
             except ValueError:  # the cell is still empty, as in a recursive closure
-                continue
+                self._add(variable, [], is_captured=True)
 
     def _add(self, variable: str, value: Any, *, is_captured: bool = False) -> None:
         """Add a value to the name. Empty collections are skipped, because they may be filled later."""
-        if isinstance(value, (list, dict, set)) and not value:
+        if variable in self._ignore:
+            self.ignored.add(variable)
+        elif (isinstance(value, (list, dict, set)) and not value) or _is_logger(value):
             return
-        marks = ""
+        elif (encoding := self._encode(variable, value)) is not None:
+            self.text += f"[{variable}={encoding[0]}]"
+            self.marks += f"[{variable}={encoding[1]}]" if encoding[1] else ""
+        elif not is_captured:
+            self.unrepresentable.append(variable)
+        else:
+            self.captured[variable] = value
+            if has_encoding(value):  # not in the name, which must stay the same in all releases
+                self.marks += f"[{variable}={''.join(encode_argument(value))}]"
+            else:
+                self.keyless.append(variable)
+
+    def _encode(self, variable: str, value: Any) -> Encoding | None:
+        """Return the encoding of a value that can be part of the name, or else None."""
         if isinstance(value, types.ModuleType):
-            text: str | None = value.__name__
-        elif isinstance(value, type):  # a class defined inside a function may differ on each call
-            text = None if "<" in value.__qualname__ else f"{value.__module__}.{value.__qualname__}"
-        elif callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
-            inner = FunctionName.of(value)
+            return value.__name__, ""
+        if isinstance(value, type):  # a class defined inside a function may differ on each call
+            return None if "<" in value.__qualname__ else (qualified_name(value), "")
+        if callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
+            inner = FunctionName.of(value, self._ignore)
             for parameter, default in _bound_defaults(value).items():
                 inner._add(parameter, default, is_captured=True)
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
             self.captured |= {f"{variable}.{name}": one for name, one in inner.captured.items()}
-            text, marks = inner.text, inner.type_marks
-        elif dataclasses.is_dataclass(value):
-            state = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
-            fields = stable_repr(state)
-            marks = "" if fields is None else type_marks(state)
-            text = None if fields is None else f"{type(value).__qualname__}{fields}"
-        else:
-            text = stable_repr(value)
-            marks = "" if text is None else type_marks(value)
-        if marks:
-            self.type_marks += f"[{variable}={marks}]"
-        if text is None and is_captured:
-            self.captured[variable] = value
-        elif text is None:
-            self.unrepresentable.append(variable)
-        else:
-            self.text += f"[{variable}={text}]"
+            self.keyless += [f"{variable}.{name}" for name in inner.keyless]
+            self.ignored |= inner.ignored
+            return inner.text, inner.marks
+        if not dataclasses.is_dataclass(value):
+            return _encode_plain(value)
+        fields = _encode_plain({one.name: getattr(value, one.name) for one in dataclasses.fields(value)})
+        if fields is None:
+            return None
+        # Unlike the text, the complete encoding has the class's module and the other attributes.
+        marks = "".join(encode_argument(value)) if has_encoding(value) else fields[1]
+        return type(value).__qualname__ + fields[0], marks
+
+
+def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
+    """Return a function's signature, whose annotations may use undefined names. Raises UsageError."""
+    try:
+        return inspect.signature(
+            function, follow_wrapped=follow_wrapped, annotation_format=annotationlib.Format.FORWARDREF
+        )
+    except ValueError as exc:  # some functions implemented in C have no signature
+        raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
+
+
+def _encode_plain(value: Any) -> Encoding | None:
+    """Encode a primitive value, a date, a UUID, an enum or a collection of them. Otherwise return None."""
+    try:
+        encoding = encode_argument(value)
+    except NoEncodingError:
+        return None
+    return encoding if _is_plain(value) else None
+
+
+def _is_plain(value: Any) -> bool:
+    if value is None or isinstance(value, (*PRIMITIVE_BASES, *REPR_TYPES)):
+        return True
+    if isinstance(value, (list, tuple, set, frozenset, dict)):
+        return all(map(_is_plain, value.items() if isinstance(value, dict) else value))
+    return False
+
+
+def _is_logger(value: Any) -> bool:
+    return (
+        isinstance(value, (logging.Logger, logging.LoggerAdapter))
+        or type(value).__module__.partition(".")[0] in _LOGGING_PACKAGES
+    )
 
 
 def _script_mark(function: types.FunctionType) -> str:
@@ -257,7 +198,7 @@ def _script_mark(function: types.FunctionType) -> str:
 
     The script's directory is omitted, because it may differ between the hosts that run one program.
     """
-    if function.__module__ not in _SCRIPT_MODULES:
+    if not qualified_name(function).startswith("__main__."):
         return ""
     script = PurePath(function.__globals__.get("__file__") or "").name
     return f"[{script}:{_code_digest(function.__code__)}]"
@@ -269,7 +210,7 @@ def _bound_defaults(function: Any) -> dict[str, Any]:
         return dict(sorted(function.keywords.items()))
     if not isinstance(function, types.FunctionType) or function.__name__ != "<lambda>":
         return {}
-    parameters = inspect.signature(function, follow_wrapped=False).parameters
+    parameters = signature_of(function, follow_wrapped=False).parameters
     return {name: one.default for name, one in parameters.items() if one.default is not one.empty}
 
 
@@ -284,9 +225,9 @@ def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:
     return function, tuple(wrappers)
 
 
-def _cell_repr(cell: types.CellType) -> str | None:
+def _cell_repr(cell: types.CellType) -> Encoding | None:
     try:
-        return stable_repr(cell.cell_contents)
+        return _encode_plain(cell.cell_contents)
     except ValueError:  # the cell is still empty
         return None
 
@@ -301,7 +242,7 @@ def _code_digest(code: types.CodeType) -> str:
             if isinstance(one, types.CodeType):
                 add(one)
             else:  # set order differs between processes
-                hashed.update(str(stable_repr(one) if isinstance(one, frozenset) else repr(one)).encode())
+                hashed.update(repr(_encode_plain(one) if isinstance(one, frozenset) else one).encode())
 
     add(code)
     return hashed.hexdigest()
@@ -353,7 +294,7 @@ class FunctionRegistry:
         if differing := self._fingerprints.get(name.text, fingerprint).describe_difference(fingerprint):
             raise UsageError(
                 f"two cached functions are named {name.text} but differ in {differing}; give each "
-                f'an explicit key, such as key="user:{{user_id}}"'
+                "an explicit key template with its own prefix and all of its parameters"
             )
         self._fingerprints[name.text] = fingerprint
 

@@ -18,9 +18,11 @@ from pycluster.client.patterns.freshness.tracker import raise_errors
 from pycluster.client.patterns.steps.dropped import drop_failed
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH, create_versions
+from pycluster.client.patterns.values.envelope import Entry, parse_if_tagged
 from pycluster.client.protocol.request import KeyReads, PackedRead, packed_read
 
 TAG_LIST_BYTES_MAX: Final = 65_535
+_INCLUSIVE_MARKER: Final = b"="
 
 
 # Tags are never mutated, but frozen classes are slower to build.
@@ -31,7 +33,7 @@ class Tags:
     Attributes:
         prefix: Prepended to the tag keys.
         names: The tag names, without duplicates.
-        variant: The encoded variant of the call, or empty. Some different arguments have the same default
+        variant: The encoded variant of the call, or empty. Some different arguments have the same
             key, such as a list and a tuple, and clients of all releases must agree on keys to invalidate
             them. A value is valid only for its own variant, which it stores like a tag without a name or a
             key.
@@ -85,6 +87,10 @@ class Tags:
         """Whether the validity of a value depends on other keys."""
         return bool(self.names or self.checks or self.listing)
 
+    def without_variant(self) -> Tags:
+        """Return the tags alone. The variant is a prefix of their encoded versions."""
+        return attrs.evolve(self, variant=b"") if self.variant else self
+
     def encode_versions(self, versions: Sequence[Any]) -> bytes | None:
         """Encode the tag versions in the form in which a valid value stores them. Return None if a tag has no
         version (no value is valid).
@@ -110,6 +116,17 @@ class Tags:
         if not checked:
             return None if self.listing else encoded
         return encoded + encode_dependencies(checked, self.listing)
+
+    def parse_if_valid(self, raw: bytes, encoded: bytes | None) -> Entry | None:
+        """Return the entry if ``raw`` is a readable value that is valid for these :meth:`encode_versions`.
+
+        A value from ``set`` or a write pattern has no variant and no load duration.
+        """
+        entry = parse_if_tagged(raw, encoded)
+        if entry is None and encoded and self.variant.startswith(_INCLUSIVE_MARKER):
+            entry = parse_if_tagged(raw, encoded[len(self.variant) :])
+            return None if entry is None or entry.cost_us else entry
+        return entry
 
     def stale_leases(self, versions: Sequence[Any]) -> list[tuple[PartitionCheck, bytes | None]]:
         """Return the checks whose lease is not fresh, each with that lease."""
@@ -157,9 +174,14 @@ def tags_in(prefix: str, encoded: bytes) -> Tags:
     return Tags(prefix, tuple(line[VERSION_LENGTH:] for line in lines), variant)
 
 
-def encode_variant(type_marks: str) -> bytes:
-    """Return the :attr:`Tags.variant` of a call with these type marks."""
-    if not type_marks:
+def encode_variant(marks: str, *, is_exclusive: bool = False) -> bytes:
+    """Return the :attr:`Tags.variant` of a call with these marks.
+
+    An exclusive variant is for a call whose key also stands for unrelated arguments. Any other call accepts a
+    value that the application has stored under its key.
+    """
+    if not marks:
         return b""
-    digest = hashlib.blake2b(type_marks.encode("utf-8", "surrogatepass"), digest_size=VERSION_LENGTH // 2)
-    return digest.hexdigest().encode() + b"\n"
+    digest = hashlib.blake2b(marks.encode("utf-8", "surrogatepass"), digest_size=VERSION_LENGTH // 2)
+    encoded = digest.hexdigest().encode() + b"\n"
+    return encoded if is_exclusive else _INCLUSIVE_MARKER + encoded[1:]

@@ -309,6 +309,7 @@ class ClusterCache(Backend):
         ttl: Duration,
         *,
         key: str | None = None,
+        ignore: Sequence[str] = (),
         tags: Sequence[str] = (),
         depends: Sequence[Rows] | DependencySource = (),
         **policy: Unpack[PolicySettings],
@@ -327,7 +328,7 @@ class ClusterCache(Backend):
 
         if not isinstance(tags, str) and self._key_pattern().is_incomplete:
             tags = (*tags, CLEAR_TAG)
-        return make_decorator(self, ttl, key, tags, depends, policy)
+        return make_decorator(self, ttl, key, ignore, tags, depends, policy)
 
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""

@@ -18,7 +18,7 @@ from pycluster.client.patterns.cache.cached_function import (
     copy_function_metadata,
 )
 from pycluster.client.patterns.cache.lookup import CacheRequest
-from pycluster.client.patterns.cache.naming import FunctionRegistry
+from pycluster.client.patterns.cache.naming import FunctionRegistry, signature_of
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
@@ -32,6 +32,7 @@ def make_decorator[**P, R](
     backend: Backend,
     ttl: Duration,
     key: str | None,
+    ignore: Sequence[str],
     tags: Sequence[str],
     depends: Sequence[Rows] | DependencySource,
     policy: PolicySettings,
@@ -48,10 +49,12 @@ def make_decorator[**P, R](
     def decorate(function: Callable[P, R]) -> DjangoCached[P, R]:
         is_async = inspect.iscoroutinefunction(function)
         (check_async if is_async else check_blocking)(function)
-        if key is None and next(iter(inspect.signature(function).parameters), None) == "request":
+        if key is None and next(iter(signature_of(function).parameters), None) == "request":
             raise _view_error(function)
         prefix, serializer = backend._values.tag_prefix, backend._cache_options["serializer"]
-        site = CachedFunction(function, key, tags, prefix, cache_policy, registry, serializer, None, depends)
+        site = CachedFunction(
+            function, key, tags, prefix, cache_policy, registry, serializer, None, depends, ignore
+        )
         return DjangoCached(backend, site, is_async)
 
     return decorate

@@ -16,7 +16,8 @@ from django.utils.datastructures import MultiValueDict
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import Cache
-from pycluster.client.patterns.cache.call_keys import CallKeys, batch_key
+from pycluster.client.patterns.cache.call_keys import CallKeys
+from pycluster.client.patterns.cache.key_templates import BatchKeys
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.slots import key_slot
 
@@ -77,7 +78,7 @@ def test_collections_and_standard_library_values_have_stable_keys() -> None:
 
 
 def test_object_without_a_stable_representation_needs_an_explicit_key() -> None:
-    with pytest.raises(UsageError, match=r"argument of type User.*key="):
+    with pytest.raises(UsageError, match=r"value of type User.*key="):
         CallKeys(page, None, ()).key((User(),), {})
     assert CallKeys(page, "page:{user.id}", ()).key((User(),), {}) == "page:7"
 
@@ -94,11 +95,11 @@ def test_template_call_without_separators_in_its_arguments_has_no_variant() -> N
 
 
 def test_template_must_not_contain_a_memory_address() -> None:
-    keys = CallKeys(page, "page:{user}", ())
+    keys = CallKeys(page, "page:{user!s}", ())
     for call in (
         lambda: keys.key((User(),), {}),
         lambda: keys.key(([User()],), {}),
-        lambda: batch_key("{}", User()),
+        lambda: BatchKeys("", "{!r}", ()).identify(User()),
     ):
         with pytest.raises(UsageError, match="memory address"):
             call()
@@ -165,13 +166,11 @@ def test_value_object_may_be_a_default_argument() -> None:
 
 
 def test_objects_that_are_not_identified_by_their_fields_are_refused() -> None:
-    mutable = dataclasses.make_dataclass("Mutable", ["term"])
     by_identity = dataclasses.make_dataclass("ByIdentity", ["term"], frozen=True, eq=False)
     cyclic = FrozenQuery([])
     cyclic.term.append(cyclic)
-    masked = ModelQuery(term=pydantic.SecretStr("a"))
-    for value in (mutable(1), by_identity(1), FrozenQuery(User()), masked, cyclic):
-        with pytest.raises(UsageError, match="key="):
+    for value in (by_identity(1), FrozenQuery(User()), cyclic):
+        with pytest.raises(UsageError, match="no exact encoding"):
             key(value)
 
 
@@ -211,7 +210,7 @@ def test_method_requires_an_explicit_key() -> None:
 
         def name(self) -> None: ...
 
-    with pytest.raises(UsageError, match=r"key=\"name:\{self.id\}\""):
+    with pytest.raises(UsageError, match=r"Shop\.name:\{self.__class__.__qualname__\}:\{self.id\}\""):
         CallKeys(Shop.name, None, ())
     assert CallKeys(Shop.name, "shop:{self.id}", ("all", "shop:{self.id}")).tags((Shop(),), {}) == (
         "all",

@@ -3,6 +3,7 @@
 import dataclasses
 import functools
 import importlib
+import logging
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -120,23 +121,35 @@ def test_function_that_depends_on_an_object_needs_an_explicit_key(
         make()
 
 
-def test_closures_over_different_objects_need_explicit_keys(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
+def test_closure_over_an_object_needs_a_key_or_ignore() -> None:
     """A typical case is a connection used by the functions that `create_app()` defines."""
     fresh = Cache(Cluster(), prefix="around:")
 
-    def make(shop: Any, key: str | None = None) -> Any:
-        return fresh.cached(ttl=1, key=key)(lambda item: shop.price(item))
+    def make(shop: Any, **options: Any) -> Any:
+        return fresh.cached(ttl=1, **options)(lambda item: shop.price(item))
 
-    first = Shop()
-    assert make(first).key(1) == make(first).key(1)
-    assert "depends on shop, which is not part of its cache key" in caplog.text
-    with pytest.raises(UsageError, match="differ in shop; give each an explicit key"):
+    with pytest.raises(UsageError, match=r'depends on shop,.*ignore=\["shop"\]'):
         make(SHOP)
+    with pytest.raises(UsageError, match="depends on Kind,"):
+        closure_over_class("a")
     assert make(SHOP, key="price:{item}").key(1) == "around:price:1"
-    with pytest.raises(UsageError, match="differ in Kind"):
-        _kinds = [closure_over_class(name) for name in "ab"]
+    assert make(SHOP, ignore=["shop"]).key(1) == make(Shop(), ignore=["shop"]).key(1)
+
+
+def test_closure_may_capture_a_logger() -> None:
+    def make(log: Any) -> Any:
+        return cache.cached(ttl=1)(lambda item: log.info(item))
+
+    assert make(logging.getLogger("a")).key(1) == make(logging.LoggerAdapter(logging.getLogger("b"))).key(1)
+
+
+def test_captured_value_object_is_part_of_the_variant() -> None:
+    def identify(root: Path) -> tuple[str, bytes]:
+        return CallKeys(lambda name: root / name, None, ()).identify(("a",), {})
+
+    one, same, other = (identify(Path(root)) for root in ("/a", "/a", "/b"))
+    assert one == same != other
+    assert one[0] == other[0]
 
 
 @dataclasses.dataclass
