@@ -148,7 +148,7 @@ class BatchLoad:
         """Record a cached value or a cached absence in `_found`. Return False if the entry is unusable."""
         if outcome.entry is None:
             return False
-        if self.read_through.is_omitted(outcome.entry):
+        if self.read_through.is_omitted(outcome.entry, self.requests[name]):
             self._found[name] = _ABSENT
             return True
         result = self.read_through.decode_result(outcome.entry, self.requests[name])

@@ -42,14 +42,13 @@ from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import parse_if_tagged
+from pycluster.client.patterns.values.results import codec_of_loader
 from pycluster.client.patterns.values.serializers import (
     JSON,
-    NATIVE_TYPES_BY_SERIALIZER,
     Codec,
     Serializer,
     resolve_serializer,
 )
-from pycluster.client.patterns.values.shapes import shape_at_call_time
 from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
 
 
@@ -59,7 +58,7 @@ class Cached[**P, R](DecoratedFunction):
     def __init__(self, cache: Cache, site: CachedFunction, bound: tuple[Any, ...] = ()) -> None:
         copy_function_metadata(self, site.function)
         self._cache, self._site, self._bound = cache, site, bound
-        self._identify = site.identify
+        self._identify, self._results = site.identify, site.results
         near = None if site.has_dependencies or cache._verifier is not None else cache.near
         self._lookup = None if near is None else near.lookup
 
@@ -68,7 +67,8 @@ class Cached[**P, R](DecoratedFunction):
         call_args = self._bound + args if self._bound else args
         if (lookup := self._lookup) is not None and self._cache.enabled:
             key, variant = self._identify(call_args, kwargs)
-            if (local_value := lookup(key, variant)) is not MISSING:
+            results = self._results.codec or self._results.codec_for(call_args)
+            if (local_value := lookup(key, variant + results.fingerprint)) is not MISSING:
                 self._cache.counts.hits += 1
                 self._site.counts.hits += 1
                 if process_loads:
@@ -147,7 +147,6 @@ class Cache:
         self.prefix, self.near, self.enabled = prefix, near, enabled and not is_switched_off()
         serializer = resolve_serializer(serializer)
         self._registry, self._serializer = FunctionRegistry(), serializer
-        self._native = NATIVE_TYPES_BY_SERIALIZER.get(serializer.code)
         values = ValueCodec(Codec(serializer), compress_above)
         self._driver = BlockingDriver(cluster)
         self._read_through = ReadThrough(
@@ -239,10 +238,9 @@ class Cache:
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
-        get_shape = functools.partial(shape_at_call_time, loader, self._native)
-        request = CacheRequest(
-            self.prefix + key, Tags.of(self.prefix, tags), Policy.of(ttl, **policy), get_shape, guard
-        )
+        cache_policy = Policy.of(ttl, **policy)
+        results = codec_of_loader(loader, cache_policy.version)
+        request = CacheRequest(self.prefix + key, Tags.of(self.prefix, tags), cache_policy, results, guard)
         if depends or self._verifier is not None:
             request.loader_name = name_of_loader(loader)
         if depends:
@@ -294,8 +292,8 @@ class Cache:
         names = list(dict.fromkeys(keys))
         if not self.enabled:
             return dict(loader(names))
-        get_shape = functools.partial(shape_at_call_time, loader, self._native, many=True)
-        common = Policy.of(ttl, **policy), get_shape
+        cache_policy = Policy.of(ttl, **policy)
+        common = cache_policy, codec_of_loader(loader, cache_policy.version, many=True)
         request = {
             name: CacheRequest(
                 *batch_keys.identify(name),
@@ -327,7 +325,7 @@ class Cache:
         near = self.near
         if near is None or wanted.databases:
             return self._fetch_remote(wanted, loader)
-        if (local_value := near.lookup(wanted.key, wanted.tags.variant)) is not MISSING:
+        if (local_value := near.lookup(wanted.key, wanted.copy_variant)) is not MISSING:
             self.counts.hits += 1
             wanted.counts.hits += 1
             if process_loads:
@@ -338,7 +336,7 @@ class Cache:
             near.remember(
                 [wanted.key, *wanted.tags.keys],
                 self._read_through.near_cache_decoder(wanted),
-                variant=wanted.tags.variant,
+                variant=wanted.copy_variant,
             )
         return value
 

@@ -18,12 +18,10 @@ from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource, Rows, selections_of
-from pycluster.client.patterns.values.annotations import UnresolvedAnnotationError, receiver_class
-from pycluster.client.patterns.values.serializers import NATIVE_TYPES_BY_SERIALIZER, Serializer
-from pycluster.client.patterns.values.shapes import Shape, no_shape, shape_at_call_time, shape_of_result
+from pycluster.client.patterns.values.annotations import receiver_class
+from pycluster.client.patterns.values.results import FunctionResults
+from pycluster.client.patterns.values.serializers import Serializer
 
-RECEIVER_CLASSES_MAX: Final = 64
-"""Maximum number of receiver classes for which a cached method memoizes its result conversion."""
 MEMOIZED_REQUESTS_MAX: Final = 1_024
 """Maximum number of calls for which a cached function memoizes the key, the tags and the encoded commands."""
 
@@ -118,12 +116,7 @@ class CachedFunction:
         """Builds the cache key and the variant of a call."""
         self._prefix, self._policy = prefix, policy
         self.counts = FUNCTION_TOTALS.add(self, _module_of(function), self._name)
-        native = NATIVE_TYPES_BY_SERIALIZER.get(serializer.code)
-        self._shape = _shape_getter(function, native)
-        # `Self` depends on the receiver, so the annotation is evaluated again for each subclass.
-        self._shape_for = functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)(
-            lambda receiver: shape_at_call_time(function, native, receiver=receiver)
-        )
+        self.results = FunctionResults(function, serializer, policy.version)
         self._requests: dict[tuple[Any, ...], CacheRequest] = {}
         self._untagged = None if tags else Tags(prefix, ())
         self._guard = guard
@@ -157,7 +150,7 @@ class CachedFunction:
             return self._build_request(args, kwargs, key, passed)
         if passed:
             memo_key = (memo_key, passed)
-        if self._shape is None and args:
+        if self.results.depends_on_receiver and args:
             memo_key = (memo_key, receiver_class(args[0]))
         if key:
             memo_key = (memo_key, key)
@@ -181,14 +174,11 @@ class CachedFunction:
         if guard is not None:
             id_text = self._guard_id(args, kwargs)
             guard = None if id_text is None else GuardCheck(guard.filter, id_text, guard.error)
-        get_shape = self._shape or functools.partial(
-            self._shape_for, receiver_class(args[0]) if args else None
-        )
         request = CacheRequest(
             key or own_key,
             tags,
             self._policy,
-            get_shape,
+            self.results.codec or self.results.codec_for(args),
             guard,
             loader_name=self._name,
             counts=self.counts,
@@ -221,19 +211,3 @@ def check_guard_without_dependencies(guard: GuardCheck | None, has_dependencies:
             "guard cannot be combined with depends, because the follower does not add inserted rows to the "
             "guard; remove the guard, and cache missing rows with absent_ttl"
         )
-
-
-def _shape_getter(
-    function: Callable[..., Any], native: frozenset[type] | None
-) -> Callable[[], Shape | None] | None:
-    """Return the function's ``CacheRequest.get_shape``, or None if its return annotation cannot be evaluated
-    before the first call, such as a method's own class.
-
-    Raises:
-        UsageError: the function's results cannot be restored.
-    """
-    try:
-        shape = None if native is None else shape_of_result(function, native)
-    except UnresolvedAnnotationError:
-        return None
-    return no_shape if shape is None else lambda: shape

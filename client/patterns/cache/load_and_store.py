@@ -21,7 +21,6 @@ from pycluster.client.patterns.cache.single_flight import (
     LoadOutcome,
 )
 from pycluster.client.patterns.cache.tags import TAG_LIST_BYTES_MAX, Tags
-from pycluster.client.patterns.errors import SerializationError, UnpicklableError
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
 from pycluster.client.patterns.freshness.listing import listing_in
@@ -31,7 +30,7 @@ from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.tracker import Feature, TransactionState
 from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, Steps
-from pycluster.client.patterns.values.envelope import FLAG_ERROR, FLAG_TYPE_CONVERTED, Entry, replace_tags
+from pycluster.client.patterns.values.envelope import FINGERPRINT_LINE_BYTES, FLAG_ERROR, Entry, replace_tags
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -123,7 +122,7 @@ class LoadAndStore(Lookup):
             # The statements of a driver that the loader has imported were not seen.
             recording.is_outdated |= request.source._install_hooks() != library_count
             try:
-                found = yield from recording.finish(TAG_LIST_BYTES_MAX - len(tags))
+                found = yield from recording.finish(TAG_LIST_BYTES_MAX - FINGERPRINT_LINE_BYTES - len(tags))
             except ClusterError as exc:
                 self.handle_cluster_error(exc, request.key)
             if found is not None:
@@ -197,25 +196,8 @@ class LoadAndStore(Lookup):
         """
         policy = request.policy
         fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_duration_ms(value)
-        plain, shape_error = value, None
-        if not flags and (shape := request.get_shape()) is not None:
-            try:
-                plain, flags = shape.encode(value), FLAG_TYPE_CONVERTED
-            except SerializationError as exc:  # the serializer may still support the value natively
-                shape_error = exc
-        try:
-            entry = self.values.encode(
-                plain,
-                fresh_until_ms=self._now_ms() + fresh_ms,
-                cost_us=clock.monotonic_us() - started_us,
-                tags=tags,
-                flags=flags,
-            )
-        except SerializationError as exc:
-            hint = "" if flags else ", or annotate the function's exact return type, such as `-> list[User]`"
-            hint = "" if isinstance(exc, UnpicklableError) else hint
-            kind = UnpicklableError if isinstance(exc, UnpicklableError) else SerializationError
-            raise shape_error or kind(value, exc.reason + hint) from None
+        until_ms, cost_us = self._now_ms() + fresh_ms, clock.monotonic_us() - started_us
+        entry = self.values.encode_result(request.results, value, until_ms, cost_us, tags, flags)
         return entry, fresh_ms
 
     def _store(

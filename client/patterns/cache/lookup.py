@@ -42,7 +42,6 @@ from pycluster.client.patterns.steps.steps import (
 from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
     FLAG_MULTIPART,
-    FLAG_TYPE_CONVERTED,
     FLAG_UNCONFIRMED,
     FLAG_UNWRITTEN,
     HEADER_BYTES,
@@ -52,8 +51,8 @@ from pycluster.client.patterns.values.envelope import (
     parse_if_tagged,
     stored_tags,
 )
-from pycluster.client.patterns.values.serializers import BYTES_SERIALIZER_CODE
-from pycluster.client.patterns.values.shapes import Shape, no_shape
+from pycluster.client.patterns.values.results import UNANNOTATED, ResultCodec
+from pycluster.client.patterns.values.state_tags import OutdatedResultError
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import KeyReads, PackedRead, Request, packed_read
@@ -81,8 +80,7 @@ class CacheRequest:
         key: The value's full key.
         tags: Tags that must not have been invalidated.
         policy: The expiry and refresh policy.
-        get_shape: Returns the value's shape if the serializer does not support its type natively. Called only
-            when needed.
+        results: Encodes and decodes the loader's results.
         guard: The penetration guard to check before the loader runs, if any.
         dependencies: The database rows that the value depends on.
         databases: The databases of the dependencies.
@@ -100,7 +98,7 @@ class CacheRequest:
     key: str
     tags: Tags
     policy: Policy
-    get_shape: Callable[[], Shape | None] = no_shape
+    results: ResultCodec = UNANNOTATED
     guard: GuardCheck | None = None
     dependencies: tuple[Dependency, ...] = ()
     databases: frozenset[FreshnessTracker] = frozenset()
@@ -119,7 +117,13 @@ class CacheRequest:
 
         It names the databases, because a call checks only its transactions in those.
         """
-        return self.tags.variant + "".join(sorted({f"{one.keys.name}\n" for one in self.databases})).encode()
+        databases = "".join(sorted({f"{one.keys.name}\n" for one in self.databases})).encode()
+        return self.tags.variant + databases + self.results.version_fingerprint
+
+    @property
+    def copy_variant(self) -> bytes:
+        """Identifies the calls that may share a near cache's copy with this one."""
+        return self.tags.variant + self.results.fingerprint
 
     def depend_on(self, depends: tuple[Dependency, ...] | DependencySource) -> None:
         """Set the dependencies of a new request."""
@@ -241,6 +245,8 @@ class Lookup:
             )
             if found is None or found.flags & (FLAG_ERROR | FLAG_MULTIPART | FLAG_UNCONFIRMED):
                 return None
+            if not request.results.accepts(found):
+                return None
             # Expire the local copy early, so that reads reach the server in time to trigger an early refresh.
             early_ms = round(EARLY_REFRESH_FACTOR * request.policy.early * found.cost_us / 1_000)
             valid_ms = found.fresh_until_ms - self._now_ms() - max(request.policy.ahead_ms, early_ms)
@@ -279,7 +285,7 @@ class Lookup:
             request.key,
             Tags(tags.prefix, tags.names, tags.variant, checks),
             request.policy,
-            request.get_shape,
+            request.results,
             dependencies=request.dependencies,
             databases=request.databases,
             command=None if last is None else last.command,
@@ -304,7 +310,7 @@ class Lookup:
             request.key,
             Tags(tags.prefix, tags.names, tags.variant, checks, listing),
             request.policy,
-            request.get_shape,
+            request.results,
             databases=request.databases,
             source=request.source,
             loader_name=request.loader_name,
@@ -472,14 +478,14 @@ class Lookup:
         if running_loads.get():
             pass_outwards(request.key, request.tags.checks, request.source is not None, entry.tags)
         try:
-            if not entry.flags:  # the usual case, with two calls fewer
-                return Result(self.values.codec.loads(entry.code, entry.payload()))
             value = self.decode_value(entry, request)
             if not entry.flags & FLAG_ERROR:
                 return Result(value)
             if value == OMITTED_KEY_MARKER:
                 return None
             return Result(error=decode_absent_error(value, request.policy.absent_errors))
+        except OutdatedResultError:
+            return None
         except UnreadableValueError as exc:
             if entry.flags & FLAG_UNWRITTEN:
                 raise UnreadableValueError(
@@ -489,23 +495,16 @@ class Lookup:
             log.warning("reloading %s: %s", request.key, exc)
             return None
 
-    def is_omitted(self, entry: Entry) -> bool:
+    def is_omitted(self, entry: Entry, request: CacheRequest) -> bool:
         """Return whether the entry records that a batch loader omitted this key."""
         try:
-            return bool(entry.flags & FLAG_ERROR) and self.values.decode(entry) == OMITTED_KEY_MARKER
+            return bool(entry.flags & FLAG_ERROR) and self.decode_value(entry, request) == OMITTED_KEY_MARKER
         except UnreadableValueError:
             return False
 
     def decode_value(self, entry: Entry, request: CacheRequest) -> Any:
-        """Return an entry's value with its annotated types. Raises UnreadableValueError."""
-        value = self.values.decode(entry)
-        if not entry.flags & FLAG_TYPE_CONVERTED:
-            return value
-        # The conversion depends on the serializer, which may support some of the types natively.
-        if bytes([entry.code]) not in (self.values.codec.serializer.code, BYTES_SERIALIZER_CODE):
-            raise UnreadableValueError("it was converted for another serializer")
-        shape = request.get_shape()
-        return value if shape is None else shape.decode(value)
+        """Return an entry's value as its loader returned it. Raises UnreadableValueError."""
+        return request.results.loads(self.values.codec, entry)
 
     def handle_read_error(self, error: ClusterError, key: str) -> None:
         """Like :meth:`handle_cluster_error`, for a read that may have missed an unwritten value."""

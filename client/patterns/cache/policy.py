@@ -30,6 +30,8 @@ class PolicySettings(TypedDict, total=False):
         background: Whether refreshes run in a background thread or task, with a copy of the caller's context,
             while the cache is entered with ``with``. The loader's arguments must then be immutable. Default:
             False, so the caller that triggers a refresh runs the loader.
+        version: Any text or number. Change it with the loader's body, so that the results of the previous
+            body become misses. The key stays the same. Default: None.
     """
 
     stale: Duration
@@ -40,6 +42,7 @@ class PolicySettings(TypedDict, total=False):
     load_timeout: Duration | None
     keep: Callable[[Any], Duration | bool]
     background: bool
+    version: str | int | None
 
 
 EARLY_REFRESH_BETA_DEFAULT: Final = 1.0
@@ -71,6 +74,7 @@ class Policy:
         cancel_after_ms: How long an async loader may run before it is cancelled. Set only if ``load_timeout``
             was given.
         background: Whether a refresh may run after its caller has returned.
+        version: ``version`` as text, which is part of each result's fingerprint.
     """
 
     ttl_ms: int
@@ -84,6 +88,7 @@ class Policy:
     cancel_after_ms: int | None = None
     keep: Callable[[Any], Duration | bool] | None = None
     background: bool = False
+    version: str | None = None
 
     @classmethod
     def of(
@@ -98,6 +103,7 @@ class Policy:
         load_timeout: Duration | None = None,
         keep: Callable[[Any], Duration | bool] | None = None,
         background: bool = False,
+        version: str | int | None = None,
     ) -> Policy:
         """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
@@ -108,6 +114,8 @@ class Policy:
             raise UsageError("refresh_ahead must be shorter than ttl")
         if not (math.isfinite(early) and early >= 0):
             raise UsageError(f"early must be a finite number of at least 0, got {early}")
+        if version is not None and not isinstance(version, str | int):
+            raise UsageError(f"version must be a string or an integer, got {version!r}")
         absent_ttl_ms = (
             None if absent_ttl is None else to_milliseconds(absent_ttl, "absent_ttl", allow_zero=True)
         )
@@ -124,6 +132,7 @@ class Policy:
             cancel_after_ms=None if explicit_timeout_ms is None else 2 * explicit_timeout_ms,
             keep=keep,
             background=background,
+            version=None if version is None else str(version),
         )
 
     def fresh_duration_ms(self, value: Any) -> int:

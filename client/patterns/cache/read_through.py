@@ -58,6 +58,7 @@ from pycluster.client.patterns.steps.steps import (
 from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
+    FLAG_FINGERPRINT,
     FLAG_TYPE_CONVERTED,
     HEADER_BYTES,
     Entry,
@@ -68,7 +69,7 @@ from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
 
-_FLAGS_WITH_STEPS: Final = ~(FLAG_COMPRESSED | FLAG_TYPE_CONVERTED)
+_FLAGS_WITH_STEPS: Final = ~(FLAG_COMPRESSED | FLAG_FINGERPRINT | FLAG_TYPE_CONVERTED)
 _RANDOM_FRACTION_MAX: Final = 1 - 2**-53
 _SNAPSHOT: Final = TransactionState.SNAPSHOT  # an enum's attributes are slow to look up
 
@@ -182,8 +183,8 @@ class ReadThrough(LoadAndStore):
                 return MISSING
             if first.lock is not None:
                 self.grants.withdraw_lock(first.lock)
-            if entry.flags:
-                value = self.decode_value(entry, request)
+            if entry.flags or request.results.fingerprint:
+                value = request.results.loads(self.values.codec, entry)
             else:
                 value = self.values.codec.loads(entry.code, raw[HEADER_BYTES + len(entry.tags) :])
         except ClusterError:  # `fetch` encounters the same error, and handles it

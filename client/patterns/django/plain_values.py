@@ -46,6 +46,7 @@ from pycluster.client.patterns.values.envelope import (
     parse_if_value,
     plain_header,
     stored_tags,
+    tag_list_bytes,
 )
 from pycluster.client.patterns.values.parts import free_parts, part_keys, read_references
 from pycluster.client.patterns.values.values import ValueCodec
@@ -440,7 +441,7 @@ class PlainValues:
         yield from release_deleted_lock(key, head)
         yield from free_parts([key], [head])
         tags = stored_tags(head)
-        if tags and len(tags) < int.from_bytes(head[HEADER_BYTES - 2 : HEADER_BYTES]):
+        if tags and len(tags) < tag_list_bytes(head):
             log.warning("delete() checked only the first tags of %s; allow this user to run scripts", key)
             tags = tags[: tags.rfind(b"\n") + 1]
         return (yield from tags_in(self.tag_prefix, tags).has_versions(tags))

@@ -1,77 +1,85 @@
-"""Evaluates the annotations of cached functions and their result classes, including forward references."""
+"""Evaluates the annotations of cached functions and their result classes, including forward references.
 
+A name that is not defined, such as one that only type checkers import, remains a string or a ``ForwardRef``.
+"""
+
+import annotationlib
+import contextlib
 import functools
 import inspect
 import operator
 import re
+import sys
 import types
 import typing
+from annotationlib import Format, ForwardRef
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 
-
-class UnresolvedAnnotationError(Exception):
-    """An annotation names a class that is not defined yet, or that only type checkers import."""
+_parse_reference: Final = functools.lru_cache(maxsize=1_024)(ForwardRef)
 
 
-def return_type(function: Callable[..., Any], receiver: type | None = None, *, at_call: bool = False) -> Any:
+def return_type(loader: Callable[..., Any], receiver: type | None = None) -> Any:
     """Evaluate a function's return annotation, or return ``Any`` if it has none.
 
     Args:
-        function: The function. The annotations of its parameters are not evaluated.
+        loader: The function. Its parameters may have annotations that cannot be evaluated.
         receiver: For an unbound method, the class that it is called on.
-        at_call: False while the function is being decorated, when a method's own class does not exist yet.
-
-    Raises:
-        UnresolvedAnnotationError: the annotation cannot be evaluated now.
     """
-    while isinstance(function, functools.partial):
-        function = function.func
-    if inspect.ismethod(function):
-        receiver = receiver_class(function.__self__)
-    function = inspect.unwrap(function)
-    if inspect.ismethod(function):
-        function = function.__func__
-    if not inspect.isfunction(function):
+    function, bound_class = _unwrap(loader)
+    if function is None or (hint := _annotations_of(function).get("return", Any)) is Any:
         return Any
-    annotation = function.__annotations__.get("return", Any)
-    if annotation is Any:
-        return Any
-    owner = function.__qualname__.rpartition(".")[0]
-    owner_name = owner.rpartition(".")[2]
-    # After a reload the module still has the previous class of this name, so evaluation would not fail.
-    if not at_call and owner_name.isidentifier() and re.search(rf"\b({owner_name}|Self)\b", str(annotation)):
-        raise UnresolvedAnnotationError(f"{owner} is not defined yet")
-    names = {one.__name__: one for one in getattr(function, "__type_params__", ())}
+    names: dict[str, Any] = {one.__name__: one for one in function.__type_params__}
+    defining = None
+    if receiver := bound_class or receiver:
+        owner = function.__qualname__.rpartition(".")[0]
+        if defining := next((base for base in receiver.__mro__ if base.__qualname__ == owner), None):
+            names[defining.__name__] = defining
+    if _has_references(hint):
+        for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+            with contextlib.suppress(ValueError):  # the variable is not assigned yet
+                names.setdefault(name, cell.cell_contents)
+        hint = _evaluate(hint, function.__globals__, names)
+    return hint if receiver is None or defining is None else _bind(hint, defining, receiver)
 
-    def evaluate() -> Any:
-        names.update(inspect.getclosurevars(function).nonlocals)  # local classes are found in the closure
-        defining = [base for base in receiver.__mro__ if base.__qualname__ == owner] if receiver else []
-        if defining:
-            names[owner_name] = defining[0]
-        only_return = types.SimpleNamespace(__annotations__={"return": annotation})
-        hint = typing.get_type_hints(only_return, function.__globals__, names)["return"]
-        return _replace_self(hint, receiver) if defining else hint
 
-    try:
-        return evaluate()
-    except Exception as exc:  # an annotation is an arbitrary expression
-        raise_if_interrupted(exc, evaluate)
-        raise UnresolvedAnnotationError(f"{function.__qualname__}: {exc}") from exc
+def depends_on_receiver(loader: Callable[..., Any]) -> bool:
+    """Return whether a method's return annotation names ``Self`` or the method's own class."""
+    function, _ = _unwrap(loader)
+    if function is None:
+        return False
+    owner = function.__qualname__.rpartition(".")[0].rpartition(".")[2]
+    text = str(_annotations_of(function).get("return"))
+    return owner.isidentifier() and re.search(rf"\b({owner}|Self)\b", text) is not None
 
 
 def field_types(kind: type) -> dict[str, Any]:
-    """Evaluate the annotations of a class; raises UnresolvedAnnotationError."""
-    try:
-        try:
-            hints = typing.get_type_hints(kind)
-        except NameError:  # a self-referential local class is not in its module's namespace
-            hints = typing.get_type_hints(kind, localns={kind.__name__: kind})
-    except NameError as exc:
-        raise UnresolvedAnnotationError(f"{kind.__qualname__}: {exc}") from exc
-    return {name: _replace_self(hint, kind) for name, hint in hints.items()}
+    """Evaluate the annotations of a class and its bases."""
+    hints = {}
+    for base in reversed(kind.__mro__):
+        module = getattr(sys.modules.get(base.__module__), "__dict__", {})
+        names = {
+            name: one for name, one in vars(base).items() if isinstance(one, type | typing.TypeAliasType)
+        }
+        names |= {one.__name__: one for one in (base, *vars(base).get("__type_params__", ()))}
+        for name, hint in _annotations_of(base).items():
+            hints[name] = _evaluate(hint, module, names)
+    return hints
+
+
+def alias_value(alias: Any) -> Any:
+    """Evaluate the right side of a ``type`` statement, or return its name if that fails."""
+    module = getattr(sys.modules.get(alias.__module__), "__dict__", {})
+    return _evaluate(attempt(lambda: alias.__value__, alias.__name__), module, {alias.__name__: alias})
+
+
+def type_variable_limits(variable: typing.TypeVar) -> tuple[Any, ...]:
+    """Evaluate the bound, the constraints and the default of a type variable."""
+    module = getattr(sys.modules.get(variable.__module__), "__dict__", {})
+    limits = attempt(lambda: (variable.__bound__, *variable.__constraints__, variable.__default__), ())
+    return tuple(_evaluate(one, module, {}) for one in limits if one not in (None, typing.NoDefault))
 
 
 def receiver_class(receiver: object) -> type:
@@ -79,12 +87,64 @@ def receiver_class(receiver: object) -> type:
     return receiver if isinstance(receiver, type) else type(receiver)
 
 
-def _replace_self(hint: Any, kind: type | None) -> Any:
-    """Substitute ``kind`` for ``typing.Self`` in a type."""
+def _unwrap(loader: Any) -> tuple[types.FunctionType | None, type | None]:
+    """Return the function behind partials and decorators, and the class of the object that it is bound to."""
+    while isinstance(loader, functools.partial):
+        loader = loader.func
+    bound_class = receiver_class(loader.__self__) if type(loader) is types.MethodType else None
+    if hasattr(loader, "__wrapped__"):
+        loader = inspect.unwrap(loader)
+    if type(loader) is types.MethodType:
+        loader = loader.__func__
+    return loader if type(loader) is types.FunctionType else None, bound_class
+
+
+def _annotations_of(owner: Any) -> dict[str, Any]:
+    if type(owner) is types.FunctionType and owner.__annotate__ is None:  # a fast path for lambdas
+        return owner.__annotations__
+    return attempt(lambda: annotationlib.get_annotations(owner, format=Format.FORWARDREF), {})
+
+
+def _has_references(hint: Any) -> bool:
+    """Return whether a type needs evaluation. ``Annotated`` does, because its metadata may be unhashable."""
+    if isinstance(hint, type):
+        return False
+    if isinstance(hint, str | ForwardRef) or hasattr(hint, "__metadata__"):
+        return True
+    return any(map(_has_references, getattr(hint, "__args__", ())))
+
+
+def _evaluate(hint: Any, module: dict[str, Any], names: dict[str, Any]) -> Any:
+    def evaluate() -> Any:
+        outer = hint
+        if isinstance(hint, str):
+            outer = _parse_reference(hint).evaluate(globals=module, locals=names, format=Format.FORWARDREF)
+        if not _has_references(outer):
+            return outer
+        holder = types.SimpleNamespace(__annotations__={"hint": outer})
+        return typing.get_type_hints(holder, module, names, format=Format.FORWARDREF)["hint"]
+
+    return attempt(evaluate, hint)
+
+
+def attempt[T](evaluate: Callable[[], T], fallback: T) -> T:
+    """Return ``fallback`` if the evaluation fails. A faulty annotation only admits no class."""
+    try:
+        return evaluate()
+    except Exception as exc:  # an annotation is an arbitrary expression
+        raise_if_interrupted(exc, evaluate)
+        return fallback
+
+
+def _bind(hint: Any, defining: type, receiver: type) -> Any:
+    """Substitute ``receiver`` for ``Self``, and ``defining`` for its predecessor from before a reload."""
     if hint is typing.Self:
-        return kind
+        return receiver
+    if isinstance(hint, type):
+        is_same = (hint.__module__, hint.__qualname__) == (defining.__module__, defining.__qualname__)
+        return defining if is_same else hint
     origin, args = typing.get_origin(hint), typing.get_args(hint)
-    replaced = tuple(_replace_self(arg, kind) for arg in args)
-    if replaced == args:
+    bound = tuple(_bind(arg, defining, receiver) for arg in args)
+    if bound == args:
         return hint
-    return functools.reduce(operator.or_, replaced) if origin is types.UnionType else origin[replaced]
+    return functools.reduce(operator.or_, bound) if origin is typing.Union else origin[bound]

@@ -4,14 +4,19 @@
 
     byte  0       0xFC, which never starts valid UTF-8
           1       format version, 1
-          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED, UNWRITTEN, UNCONFIRMED
+          2       flags: COMPRESSED, MULTIPART, ERROR, JOURNALED, TYPE_CONVERTED, UNWRITTEN, UNCONFIRMED,
+                  FINGERPRINT
           3       the serializer's code, or ``l`` for a load lock
           4-11    the time until which the value is fresh, in Unix ms
-          12-15   the duration of the load, in microseconds
-          16-17   the length of the tag list
+          12-15   the duration of the load, in microseconds, or 0 if no loader stored the value
+          16-17   the length of the tag list, including the fingerprint's line
           18-     the tag list: one line per tag, with its version at load start and its name
+          then    a line with the result's fingerprint, if FINGERPRINT is set
           then    the 16-byte journal entry ID, if JOURNALED is set
           then    the value
+
+The fingerprint's line has the form of a tag that never exists. A client that does not know the flag therefore
+treats the value as invalidated.
 
 The server removes a value when its key expires. Clock skew can therefore lengthen or shorten a value's
 freshness, but the value never outlives its TTL.
@@ -24,6 +29,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
+from pycluster.client.patterns.steps.versions import INVALID_VERSION
 from pycluster.client.patterns.values import compression
 
 MAGIC: Final = 0xFC
@@ -34,11 +40,15 @@ FLAG_MULTIPART: Final = 2
 FLAG_ERROR: Final = 4
 FLAG_JOURNALED: Final = 8
 FLAG_TYPE_CONVERTED: Final = 16
-"""The value was converted to plain types; see :mod:`~pycluster.client.patterns.values.shapes`."""
+"""With a fingerprint, the value has the state format. Without one, it is the plain form of a typed result
+that release 0.9.0 or earlier stored.
+"""
 FLAG_UNWRITTEN: Final = 32
 """A write-behind value that the database does not have yet. A reload would return an older value."""
 FLAG_UNCONFIRMED: Final = 64
 """An unwritten value whose change may have left the journal before the value was stored."""
+FLAG_FINGERPRINT: Final = 128
+"""The value is valid only for a loader with the same classes and version."""
 
 PROTECTED_PREFIX: Final = bytes((MAGIC, VERSION, FLAG_JOURNALED | FLAG_UNWRITTEN))
 """A pycluster node does not evict a string with this start (``crates/store/src/evict/coordination.rs``)."""
@@ -49,8 +59,11 @@ _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
 _LOAD_LOCK_CODE: Final = ord("l")
 _LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, _LOAD_LOCK_CODE))
 _LOAD_TIME_US_MAX: Final = 2**32 - 1
+_FINGERPRINT_PREFIX: Final = INVALID_VERSION + b"="
+_FINGERPRINT_BYTES: Final = 16
 
 HEADER_BYTES: Final = _HEADER.size
+FINGERPRINT_LINE_BYTES: Final = len(_FINGERPRINT_PREFIX) + _FINGERPRINT_BYTES + 1
 ENVELOPE_BYTES_MAX: Final = 512 * 2**20
 """The longest string that a server accepts by default."""
 FOREVER_MS: Final = 2**63
@@ -80,7 +93,14 @@ class Entry:
     @property
     def body_offset(self) -> int:
         """The offset of the value in ``raw``."""
-        return HEADER_BYTES + len(self.tags) + (_ENTRY_ID_STRUCT.size if self.flags & FLAG_JOURNALED else 0)
+        offset = HEADER_BYTES + len(self.tags) + (_ENTRY_ID_STRUCT.size if self.flags & FLAG_JOURNALED else 0)
+        return offset + FINGERPRINT_LINE_BYTES if self.flags & FLAG_FINGERPRINT else offset
+
+    @property
+    def fingerprint(self) -> bytes:
+        """The result's fingerprint, or b"" if it has none."""
+        start = HEADER_BYTES + len(self.tags) + len(_FINGERPRINT_PREFIX)
+        return self.raw[start : start + _FINGERPRINT_BYTES] if self.flags & FLAG_FINGERPRINT else b""
 
     @property
     def body(self) -> bytes:
@@ -94,12 +114,12 @@ class Entry:
         """
         if not self.flags & FLAG_JOURNALED:
             return None
-        time_ms, number = _ENTRY_ID_STRUCT.unpack_from(self.raw, HEADER_BYTES + len(self.tags))
+        time_ms, number = _ENTRY_ID_STRUCT.unpack_from(self.raw, self.body_offset - _ENTRY_ID_STRUCT.size)
         return time_ms, number
 
     def payload(self) -> bytes:
         """Return the serialized value, decompressed if necessary. Raises UnreadableValueError."""
-        if not self.flags & (FLAG_COMPRESSED | FLAG_JOURNALED):  # the usual case, without two property calls
+        if not self.flags:  # the usual case, without two property calls
             return self.raw[HEADER_BYTES + len(self.tags) :]
         return compression.decompress(self.body) if self.flags & FLAG_COMPRESSED else self.body
 
@@ -133,14 +153,18 @@ def pack_envelope(
     fresh_until_ms: int,
     cost_us: int = 0,
     tags: bytes = b"",
+    fingerprint: bytes = b"",
     entry_id: tuple[int, int] | None = None,
     compress_above: int | None = None,
 ) -> bytes:
     """Wrap a serialized value in an envelope, compressing it if it exceeds ``compress_above`` bytes."""
     if compress_above is not None and len(payload) > compress_above:
-        compressed = compression.compress(payload)
+        # A value that would not fit otherwise is compressed even if a sample shows no saving.
+        compressed = compression.compress(payload, may_sample=len(payload) < ENVELOPE_BYTES_MAX // 2)
         if compressed is not None:
             payload, flags = compressed, flags | FLAG_COMPRESSED
+    if fingerprint:
+        tags, flags = b"%b%b%b\n" % (tags, _FINGERPRINT_PREFIX, fingerprint), flags | FLAG_FINGERPRINT
     entry_id_bytes = b""
     if entry_id is not None:
         entry_id_bytes, flags = _ENTRY_ID_STRUCT.pack(*entry_id), flags | FLAG_JOURNALED
@@ -178,7 +202,7 @@ def parse_envelope(raw: bytes) -> Entry | LoadLock:
         raise UnreadableValueError(
             f"it has format version {version}, but this client supports version {VERSION}"
         )
-    tags = raw[HEADER_BYTES : HEADER_BYTES + tags_size] if tags_size else b""
+    tags = stored_tags(raw) if tags_size else b""
     return Entry(raw, flags, code, fresh_until_ms, cost_us, tags)
 
 
@@ -187,6 +211,8 @@ def parse_if_tagged(raw: bytes, tags: bytes | None) -> Entry | None:
     if tags is None or len(raw) < HEADER_BYTES:
         return None
     magic, version, flags, code, fresh_until_ms, cost_us, tags_size = _HEADER.unpack_from(raw)
+    if flags & FLAG_FINGERPRINT:
+        tags_size -= FINGERPRINT_LINE_BYTES
     if (
         magic != MAGIC
         or version != VERSION
@@ -236,13 +262,20 @@ def stored_tags(raw: bytes) -> bytes:
     """Return the tag list of an envelope, or b"" if ``raw`` is not one."""
     if len(raw) < HEADER_BYTES or raw[0] != MAGIC or raw[:4] == _LOAD_LOCK_PREFIX:
         return b""
-    return raw[HEADER_BYTES : HEADER_BYTES + int.from_bytes(raw[HEADER_BYTES - 2 : HEADER_BYTES])]
+    return raw[HEADER_BYTES : HEADER_BYTES + tag_list_bytes(raw)]
+
+
+def tag_list_bytes(start: bytes) -> int:
+    """Return the length of an envelope's tag list, given at least its header."""
+    size = int.from_bytes(start[HEADER_BYTES - 2 : HEADER_BYTES])
+    return size - FINGERPRINT_LINE_BYTES if start[2] & FLAG_FINGERPRINT else size
 
 
 def replace_tags(entry: Entry, tags: bytes) -> Entry:
     """Return the entry with another tag list."""
     rest = memoryview(entry.raw)[HEADER_BYTES + len(entry.tags) :]
-    raw = b"".join((entry.raw[: HEADER_BYTES - 2], len(tags).to_bytes(2), tags, rest))
+    size = len(tags) + (FINGERPRINT_LINE_BYTES if entry.flags & FLAG_FINGERPRINT else 0)
+    raw = b"".join((entry.raw[: HEADER_BYTES - 2], size.to_bytes(2), tags, rest))
     return attrs.evolve(entry, raw=raw, tags=tags)
 
 

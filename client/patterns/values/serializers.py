@@ -11,6 +11,7 @@ import json
 import pickle
 import uuid
 from collections.abc import Callable, Mapping
+from itertools import repeat
 from typing import Any, Final, Protocol
 
 from pycluster.client.errors import UsageError
@@ -48,7 +49,7 @@ class JsonSerializer:
     _advice = 'return JSON types only, or create the cache with serializer="msgpack" or "pickle"'
 
     def __init__(self, *, exact: bool = True) -> None:
-        self._exact = exact
+        self.is_exact = exact
 
     def dumps(self, value: Any) -> bytes:
         try:
@@ -56,7 +57,11 @@ class JsonSerializer:
             data = text.encode("utf-8")
             # A miss returns the loader's value and a hit returns the decoded value, so the two values must
             # not differ.
-            round_trips = _preserves_types(value) if self._exact else _scan_json(text, 0)[0] == value
+            round_trips = (
+                has_only_plain_types(value, _JSON_SCALAR_TYPES)
+                if self.is_exact
+                else _scan_json(text, 0)[0] == value
+            )
         except (TypeError, ValueError, RecursionError) as exc:
             raise SerializationError(value, f"{_describe_unsupported(value) or exc}; {self._advice}") from exc
         if not round_trips:
@@ -76,17 +81,18 @@ class JsonSerializer:
 _encode_json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 _scan_json: Final = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
 _JSON_SCALAR_TYPES: Final = frozenset({str, int, float, bool, type(None)})
+_TEXT_TYPE: Final = frozenset({str})
 
 
-def _preserves_types(value: Any) -> bool:
-    """Return whether JSON preserves all the types in a value."""
+def has_only_plain_types(value: Any, scalars: frozenset[type] = _JSON_SCALAR_TYPES | {bytes}) -> bool:
+    """Return whether a value consists of ``scalars``, lists, and dicts whose keys are strings."""
     if type(value) is dict:
-        if not set(map(type, value)) <= {str}:
+        if not _TEXT_TYPE.issuperset(map(type, value)):
             return False
         value = value.values()
     elif type(value) is not list:
-        return type(value) in _JSON_SCALAR_TYPES
-    return set(map(type, value)) <= _JSON_SCALAR_TYPES or all(map(_preserves_types, value))
+        return type(value) in scalars
+    return scalars.issuperset(map(type, value)) or all(map(has_only_plain_types, value, repeat(scalars)))
 
 
 def _describe_unsupported(value: Any, path: str = "value") -> str | None:
@@ -133,6 +139,20 @@ class MsgpackSerializer:
             self._import_msgpack()
         assert self._unpack is not None
         return self._unpack(data, ext_hook=self._from_extension, strict_map_key=False)
+
+    def dump_tree(self, tree: Any) -> bytes:
+        """Serialize a value that has only MessagePack's own types."""
+        if self._pack is None:
+            self._import_msgpack()
+        assert self._pack is not None
+        return self._pack(tree, strict_types=True, unicode_errors="surrogatepass")
+
+    def load_tree(self, data: bytes, read: Callable[[dict[str, Any]], Any]) -> Any:
+        """Deserialize the result of :meth:`dump_tree`, and replace each map with what ``read`` returns."""
+        if self._unpack is None:
+            self._import_msgpack()
+        assert self._unpack is not None
+        return self._unpack(data, object_hook=read, unicode_errors="surrogatepass")
 
     def _import_msgpack(self) -> None:
         try:
@@ -209,13 +229,6 @@ def resolve_serializer(
 
 BYTES_SERIALIZER_CODE: Final = b"b"
 """The code for bytes values, which are stored unchanged regardless of the serializer."""
-
-
-NATIVE_TYPES_BY_SERIALIZER: Final = {
-    MSGPACK.code: frozenset(kind for kind, _, _ in MSGPACK_EXTENSION_TYPES.values()) | {bytes},
-    JSON.code: frozenset[type](),
-}
-"""The non-JSON types that each serializer supports natively. Serializers not listed handle all types."""
 
 
 class Codec:

@@ -7,10 +7,13 @@ import attrs
 from pycluster.client.errors import raise_first_error
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.patterns.values.envelope import (
+    FLAG_FINGERPRINT,
+    FLAG_TYPE_CONVERTED,
     Entry,
     pack_envelope,
 )
 from pycluster.client.patterns.values.parts import join_parts, part_keys
+from pycluster.client.patterns.values.results import ResultCodec, load_plain
 from pycluster.client.patterns.values.serializers import Codec
 
 COMPRESS_ABOVE_DEFAULT_BYTES: Final = 4 * 1024
@@ -33,12 +36,11 @@ class ValueCodec:
         value: Any,
         *,
         fresh_until_ms: int,
-        cost_us: int = 0,
         tags: bytes = b"",
         flags: int = 0,
         entry_id: tuple[int, int] | None = None,
     ) -> Entry:
-        """Encode a value for storage. Raises SerializationError.
+        """Encode a value that is not from a loader. Raises SerializationError.
 
         See :mod:`~pycluster.client.patterns.values.envelope` for the keyword arguments.
         """
@@ -48,9 +50,29 @@ class ValueCodec:
             code=code,
             flags=flags,
             fresh_until_ms=fresh_until_ms,
-            cost_us=cost_us,
             tags=tags,
             entry_id=entry_id,
+            compress_above=self.compress_above,
+        )
+        return Entry(envelope, envelope[2], code, fresh_until_ms, 0, tags)
+
+    def encode_result(
+        self, results: ResultCodec, value: Any, fresh_until_ms: int, cost_us: int, tags: bytes, flags: int
+    ) -> Entry:
+        """Encode a loader's result, or with ``FLAG_ERROR`` its exception. Raises SerializationError."""
+        if flags:
+            (code, payload), fingerprint = self.codec.dumps(value), results.version_fingerprint
+        else:
+            code, payload, flags, fingerprint = results.dumps(self.codec, value)
+        cost_us = max(1, cost_us)  # 0 marks a value that is not from a loader
+        envelope = pack_envelope(
+            payload,
+            code=code,
+            flags=flags,
+            fresh_until_ms=fresh_until_ms,
+            cost_us=cost_us,
+            tags=tags,
+            fingerprint=fingerprint,
             compress_above=self.compress_above,
         )
         return Entry(envelope, envelope[2], code, fresh_until_ms, cost_us, tags)
@@ -65,5 +87,7 @@ class ValueCodec:
         return join_parts(entry, pieces)
 
     def decode(self, entry: Entry) -> Any:
-        """Decode an entry. Raises UnreadableValueError."""
+        """Decode an entry without a loader's classes. Raises UnreadableValueError."""
+        if entry.flags & FLAG_TYPE_CONVERTED and entry.flags & FLAG_FINGERPRINT:
+            return load_plain(entry)
         return self.codec.loads(entry.code, entry.payload())

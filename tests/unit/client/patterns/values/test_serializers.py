@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import JSON, MSGPACK, PICKLE, SerializationError, UnreadableValueError
+from pycluster.client.patterns.values.results import _TreeParser
 from pycluster.client.patterns.values.serializers import Codec, resolve_serializer
-from pycluster.client.patterns.values.shapes import Shape
 
 PLAIN = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats(allow_nan=False) | st.text(),
@@ -151,8 +151,7 @@ def test_exception_from_a_signal_handler_is_not_reported_as_invalid_data(outcome
     calls: list[Any] = [
         lambda: Codec(mock.Mock(code=b"x", loads=convert)).loads(ord("x"), b""),
         lambda: PICKLE.dumps(type("Value", (), {"__reduce__": convert})()),
-        lambda: Shape(convert, str).encode(1),
-        lambda: Shape(str, convert).decode(1),
+        lambda: _TreeParser(convert).parse(ord("j"), b"{}"),
     ]
     for call in calls:
         convert.side_effect = outcomes

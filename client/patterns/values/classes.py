@@ -1,0 +1,238 @@
+"""Finds the classes that a return annotation admits, and describes them for the result's fingerprint."""
+
+import dataclasses
+import enum
+import hashlib
+import inspect
+import sys
+import types
+import typing
+from annotationlib import ForwardRef
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pycluster.client.patterns.values.annotations import (
+    alias_value,
+    attempt,
+    field_types,
+    type_variable_limits,
+)
+from pycluster.client.patterns.values.library_types import form_name, qualified_name
+
+SCALAR_TYPES: Final = frozenset({str, int, float, bool, types.NoneType})
+BASE_TYPES: Final = (str, int, float, bytes, tuple)
+"""The built-in types whose subclasses can be built without their own constructor."""
+_STRUCTURAL_MODULES: Final = frozenset({"builtins", "typing", "collections.abc", "abc"})
+"""The classes of these modules only give a result its structure. They do not admit their subclasses."""
+_PICKLE_HOOKS: Final = ("__getstate__", "__reduce__", "__reduce_ex__")
+_PORTABLE_PICKLE_HOOKS: Final = ("object.", "ObjectId.")
+
+
+class AnnotatedClasses:
+    """The classes in an annotation, and recursively in their fields.
+
+    Attributes:
+        definitions: A description of each class with its fields and their types, equal in every process.
+        unsupported: The classes that the annotation requires, but whose instances can never be stored.
+    """
+
+    def __init__(self, hint: Any) -> None:
+        self.definitions: dict[type, str] = {}
+        self.unsupported: list[type] = []
+        self._expanding: set[Any] = set()
+        self._describe(hint, is_required=True)
+
+    def digest(self, *extra: str) -> str:
+        """Return 16 hexadecimal digits that identify the definitions and ``extra``."""
+        return digest_of([*sorted(self.definitions.values()), *extra])
+
+    def _describe(self, hint: Any, is_required: bool = False) -> str:
+        """Return the text of a type, and record its classes."""
+        origin, args = typing.get_origin(hint), typing.get_args(hint)
+        if origin is typing.Annotated:
+            return self._describe(args[0], is_required)
+        if origin is typing.Union:
+            return "|".join(sorted({self._describe(one, is_required) for one in args}))
+        if origin is typing.Literal:
+            return "|".join(sorted(f"{self._describe(type(one))}={_constant_text(one)}" for one in args))
+        if origin is not None and origin is not hint:
+            is_required = is_required and isinstance(origin, type) and not is_model(origin)
+            items = ",".join(self._describe(one, is_required) for one in args)
+            return f"{self._describe(origin, is_required)}[{items}]"
+        if hint is None or isinstance(hint, type):
+            return self._describe_class(hint or types.NoneType, is_required)
+        if isinstance(hint, typing.NewType):
+            return self._describe(hint.__supertype__, is_required)
+        if isinstance(hint, typing.TypeVar) or type(hint).__name__ == "TypeAliasType":
+            return self._expand(hint)
+        if isinstance(hint, str | ForwardRef):
+            return hint if isinstance(hint, str) else hint.__forward_arg__
+        return ""
+
+    def _expand(self, hint: Any) -> str:
+        """Describe what an alias or a type variable stands for. Both can be recursive."""
+        if hint in self._expanding:
+            return "..."
+        self._expanding.add(hint)
+        meanings = type_variable_limits(hint) if isinstance(hint, typing.TypeVar) else [alias_value(hint)]
+        text = "|".join(map(self._describe, meanings))
+        self._expanding.remove(hint)
+        return text
+
+    def _describe_class(self, kind: type, is_required: bool) -> str:
+        name = qualified_name(kind)
+        if kind in self.definitions or kind.__module__ in _STRUCTURAL_MODULES:
+            return name
+        self.definitions[kind] = name
+        if form_name(kind) is not None:
+            return name
+        is_declared = _has_declared_fields(kind)
+        is_abstract = inspect.isabstract(kind) or typing.is_protocol(kind)
+        if is_required and not (is_declared or is_abstract) and refusal_reason(kind):
+            self.unsupported.append(kind)
+        # A model's field can name a class that only selects a validator, such as `EmailStr`.
+        is_required = is_required and is_declared and not (is_model(kind) or _is_orm_row(kind))
+        outer, self._expanding = self._expanding, set()
+        fields = [f"{field}:{self._describe(hint, is_required)}" for field, hint in _fields_of(kind).items()]
+        fields += map(self._describe, _type_arguments(kind))
+        self._expanding = outer
+        self.definitions[kind] = f"{name}({','.join([*fields, *sorted(slots_of(kind))])})"
+        return name
+
+
+def digest_of(lines: Iterable[str]) -> str:
+    """Return 16 hexadecimal digits that identify ``lines``."""
+    return hashlib.blake2b("\n".join(lines).encode("utf-8", "surrogatepass"), digest_size=8).hexdigest()
+
+
+def class_tag(kind: type) -> str:
+    """Return the name of a class in a stored result. Its prefix selects the plain form of an instance."""
+    if issubclass(kind, enum.Enum):
+        category = "enum"
+    else:
+        is_url = any(base.__module__ == "pydantic.networks" for base in kind.__mro__) and "_url" in slots_of(
+            kind
+        )
+        category = "wrapper" if is_url or getattr(kind, "__pydantic_root_model__", False) else "object"
+    return f"{category}:{kind.__name__}:{AnnotatedClasses(kind).digest(qualified_name(kind))}"
+
+
+def refusal_reason(kind: type) -> str | None:
+    """Return why the instances of a class cannot be rebuilt from their attributes, or None if they can."""
+    if _is_orm_row(kind):
+        return "is an ORM row, whose state includes its session and its relationships"
+    if hasattr(kind, "get_secret_value"):
+        return "is a secret, which would be stored in clear text"
+    if issubclass(kind, enum.Enum):
+        return None
+    if hasattr(kind, "__del__"):
+        return "has a finalizer"
+    try:
+        base_type(kind).__new__(kind)
+    except TypeError:
+        return "has state outside its attributes"
+    if _has_declared_fields(kind) or base_type(kind) is not object:
+        return None
+    if kind.__eq__ is object.__eq__:  # type: ignore[comparison-overlap]
+        return "is compared by identity"
+    hooks = [getattr(getattr(kind, name), "__qualname__", "") for name in _PICKLE_HOOKS]
+    return (
+        None if all(one.startswith(_PORTABLE_PICKLE_HOOKS) for one in hooks) else "defines its own pickling"
+    )
+
+
+def base_type(kind: type) -> Any:
+    """Return the member of :data:`BASE_TYPES` that a class derives from, or ``object``."""
+    return next((base for base in BASE_TYPES if issubclass(kind, base)), object)
+
+
+def is_model(kind: type) -> bool:
+    """Return whether a class is a pydantic model."""
+    return hasattr(kind, "__pydantic_fields_set__")
+
+
+def model_fields(kind: Any) -> dict[str, Any]:
+    """Return the types of a pydantic model's fields."""
+    if not getattr(kind, "__pydantic_fields_complete__", kind.__pydantic_complete__) and kind.model_fields:
+        # Resolve the forward references, as the first instance would.
+        attempt(lambda: kind.model_rebuild(raise_errors=False), None)
+    return {name: field.annotation for name, field in kind.model_fields.items()}
+
+
+def slots_of(kind: type) -> dict[str, Any]:
+    """Return the descriptor of each slot of a class and its bases."""
+    return {
+        name: one
+        for base in reversed(kind.__mro__)
+        for name, one in vars(base).items()
+        if type(one) is types.MemberDescriptorType and one.__objclass__ is base and name == one.__name__
+    }
+
+
+def _has_declared_fields(kind: type) -> bool:
+    return (
+        dataclasses.is_dataclass(kind)
+        or is_model(kind)
+        or _is_typed_dict(kind)
+        or hasattr(kind, "__attrs_attrs__")
+        or (issubclass(kind, tuple) and hasattr(kind, "_fields"))
+    )
+
+
+def _is_typed_dict(kind: type) -> bool:
+    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")  # also from typing_extensions
+
+
+def _is_orm_row(kind: type) -> bool:
+    return hasattr(kind, "_sa_class_manager") or (hasattr(kind, "_meta") and hasattr(kind, "save"))
+
+
+def _fields_of(kind: Any) -> dict[str, Any]:
+    """Return the attributes that the instances of a class are known to have, with their types or a text."""
+    if issubclass(kind, enum.Enum):
+        return {name: _constant_text(one._value_) for name, one in kind.__members__.items()}
+    if kind.__module__.partition(".")[0] in sys.stdlib_module_names and not _has_declared_fields(kind):
+        return {}
+    hints = field_types(kind)
+    if is_model(kind):
+        others = [*kind.__private_attributes__, *getattr(kind, "__sqlmodel_relationships__", ())]
+        if kind.model_config.get("extra") == "allow":
+            others.append("__pydantic_extra__")
+        return model_fields(kind) | {name: hints.get(name, Any) for name in others}
+    if dataclasses.is_dataclass(kind):
+        names = [one.name for one in dataclasses.fields(kind)]
+    elif hasattr(kind, "__attrs_attrs__"):
+        hints = {one.name: one.type for one in kind.__attrs_attrs__ if one.type is not None} | hints
+        names = [one.name for one in kind.__attrs_attrs__]
+    elif issubclass(kind, tuple) and hasattr(kind, "_fields"):
+        names = list(kind._fields)
+    else:
+        names = [name for name, hint in hints.items() if typing.get_origin(hint) is not typing.ClassVar]
+    assigned = {name for base in kind.__mro__ for name in vars(base).get("__static_attributes__", ())}
+    return {name: hints.get(name, Any) for name in (*names, *sorted(assigned))} | _columns_of(kind)
+
+
+def _columns_of(kind: Any) -> dict[str, str]:
+    """Return the column types of a Django or SQLAlchemy model, which annotations need not declare."""
+    if not _is_orm_row(kind):
+        return {}
+    if (table := getattr(kind, "__table__", None)) is not None:
+        return {f"column {one.key}": type(one.type).__name__ for one in table.columns}
+    fields = getattr(getattr(kind, "_meta", None), "concrete_fields", ())
+    return {f"column {one.attname}": type(one).__name__ for one in fields}
+
+
+def _type_arguments(kind: type) -> list[Any]:
+    """Return the types that a class passes to its generic bases. pydantic's ``Page[int]`` admits ``Page``."""
+    generic = getattr(kind, "__pydantic_generic_metadata__", {})
+    found = [generic["origin"], *generic["args"]] if generic.get("origin") else []
+    for base in kind.__mro__:
+        found += [arg for alias in vars(base).get("__orig_bases__", ()) for arg in typing.get_args(alias)]
+    return found
+
+
+def _constant_text(value: Any) -> str:
+    """Return a text for a constant, without the memory address that an object's ``repr`` may contain."""
+    if isinstance(value, enum.Enum):
+        return str(value.name)
+    return repr(value) if type(value) in SCALAR_TYPES or type(value) is bytes else type(value).__name__

@@ -1,0 +1,204 @@
+"""The types of the standard library and of common packages that a result may contain without an annotation.
+
+The table names each type, so a package is imported only when a stored result contains one of its values.
+The names and the order of the parts belong to the stored format.
+"""
+
+import base64
+import collections
+import datetime
+import functools
+import pkgutil
+import re
+from collections.abc import Callable, Mapping, Sequence
+from operator import attrgetter, methodcaller
+from typing import Any, Final
+
+import attrs
+
+from pycluster.client.forks import defer_forks
+
+type Build = Callable[..., Any]
+
+DATETIME: Final = "datetime.datetime"
+SIMPLE_DATETIME: Final = "datetime"
+"""The form of a datetime that ISO 8601 preserves: naive or in UTC, and without ``fold``."""
+_DEFAULT_FACTORIES: Final = {
+    one.__name__: one for one in (list, dict, set, frozenset, tuple, int, float, str, bytes, bool)
+}
+
+
+def _first(part: Any, *_: Any) -> Any:
+    return part
+
+
+@attrs.frozen
+class Form:
+    """How the values of one type are split into parts and built again.
+
+    Attributes:
+        getters: Each returns one part of a value, or raises ValueError if the value cannot be stored.
+        builder: Takes the type, and returns the function that builds a value from its parts.
+        to_plain: Builds the plain value for ``Cache.get`` from the parts. None builds the value itself.
+    """
+
+    getters: tuple[Callable[[Any], Any], ...]
+    builder: Callable[[Any], Build] = _first
+    to_plain: Build | None = _first
+
+
+def qualified_name(kind: type) -> str:
+    """Return a name of the class that is the same in the processes of ``multiprocessing``."""
+    return f"{'__main__' if kind.__module__ == '__mp_main__' else kind.__module__}.{kind.__qualname__}"
+
+
+@functools.cache
+def builder_for(name: str) -> Build:
+    """Return the function that builds the values of a type in :data:`FORMS`, and import its package."""
+    form = FORMS[name]
+    with defer_forks():
+        return form.builder(pkgutil.resolve_name(name))
+
+
+def are_simple_datetimes(moments: Sequence[datetime.datetime]) -> bool:
+    """Return whether all the datetimes have the form :data:`SIMPLE_DATETIME`."""
+    zones = set(map(id, map(attrgetter("tzinfo"), moments)))
+    return zones <= {id(None), id(datetime.UTC)} and not any(map(attrgetter("fold"), moments))
+
+
+def _clock_form(kind: type[datetime.datetime | datetime.time]) -> Form:
+    def build(text: str, zone: datetime.tzinfo | None, fold: int) -> datetime.datetime | datetime.time:
+        return kind.fromisoformat(text).replace(tzinfo=zone, fold=fold)
+
+    def to_plain(text: str, zone: datetime.tzinfo | None, fold: int) -> str:
+        key = getattr(zone, "key", None)
+        return build(text, zone, fold).isoformat() + (f"[{key}]" if key else "")
+
+    getters = (lambda one: one.replace(tzinfo=None).isoformat(), attrgetter("tzinfo"), attrgetter("fold"))
+    return Form(getters, lambda _: build, to_plain)
+
+
+def _zone_form(arguments: Callable[[Any], Sequence[Any]], builder: Callable[[Any], Build] = _first) -> Form:
+    """Return the form of a time zone, given the scalar arguments that build it."""
+
+    def with_list(kind: Any) -> Build:
+        build = builder(kind)
+        return lambda args: build(*args)
+
+    return Form((lambda one: list(arguments(one)),), with_list, None)
+
+
+def _offset_s(zone: datetime.tzinfo) -> float:
+    return (zone.utcoffset(None) or datetime.timedelta()).total_seconds()
+
+
+def _with_offset(kind: Any) -> Build:
+    return lambda offset_s, *name: kind(datetime.timedelta(seconds=offset_s), *name)
+
+
+def _zone_key(zone: Any) -> list[str]:
+    if zone.key is None:
+        raise ValueError("was read from a file, so it has no key")
+    return [zone.key]
+
+
+def _reduced_args(zone: Any) -> Any:
+    return zone.__reduce__()[1]
+
+
+def _mapping_form(*getters: Callable[[Any], Any], builder: Callable[[Any], Build] = _first) -> Form:
+    def with_items(kind: Any) -> Build:
+        build = builder(kind)
+        return lambda keys, values, *rest: build(dict(zip(keys, values, strict=True)), *rest)
+
+    return Form((list, lambda one: list(one.values()), *getters), with_items, _plain_mapping)
+
+
+def _plain_mapping(keys: list[Any], values: list[Any], *_: Any) -> Any:
+    """Return a dict, or a list of pairs if the plain keys are unhashable or no longer distinct."""
+    pairs = [list(pair) for pair in zip(keys, values, strict=True)]
+    try:
+        plain: dict[Any, Any] = dict(pairs)
+    except TypeError:
+        return pairs
+    return plain if len(plain) == len(pairs) else pairs
+
+
+def _factory_name(mapping: collections.defaultdict[Any, Any]) -> str | None:
+    if (factory := mapping.default_factory) is not None and factory not in _DEFAULT_FACTORIES.values():
+        raise ValueError("has a default_factory that is not a built-in type")
+    return None if factory is None else factory.__name__
+
+
+def _with_factory(kind: Any) -> Build:
+    return lambda items, name: kind(None if name is None else _DEFAULT_FACTORIES[name], items)
+
+
+def _url_builder(kind: Any) -> Build:
+    return lambda text: url if str(url := kind(text)) == text else kind(text, preserve_empty_path=True)
+
+
+def _as_list(*parts: Any) -> list[Any]:
+    return list(parts)
+
+
+def _attributes_form(*names: str) -> Form:
+    return Form(tuple(map(attrgetter, names)), to_plain=_as_list)
+
+
+_TEXT_TYPES: Final = (
+    *(
+        "decimal.Decimal",
+        "fractions.Fraction",
+        "uuid.UUID",
+        "asyncpg.pgproto.pgproto.UUID",
+        "uuid_utils.UUID",
+    ),
+    *("pathlib.PosixPath", "pathlib.PurePosixPath", "pathlib.PureWindowsPath"),
+    *(f"ipaddress.IPv{version}{kind}" for version in (4, 6) for kind in ("Address", "Network", "Interface")),
+)
+_NUMPY_SCALAR_TYPES: Final = (
+    *("numpy.bool", "numpy.str_", "numpy.float16", "numpy.float32", "numpy.float64"),
+    *(f"numpy.{kind}{bits}" for kind in ("int", "uint") for bits in (8, 16, 32, 64)),
+)
+
+FORMS: Final[Mapping[str, Form]] = {
+    **dict.fromkeys(_TEXT_TYPES, Form((str,))),
+    **dict.fromkeys(_NUMPY_SCALAR_TYPES, Form((methodcaller("item"),))),
+    **dict.fromkeys(("builtins.tuple", "builtins.set", "builtins.frozenset"), Form((list,))),
+    **dict.fromkeys(("builtins.dict", "collections.OrderedDict", "collections.Counter"), _mapping_form()),
+    "collections.defaultdict": _mapping_form(_factory_name, builder=_with_factory),
+    "collections.deque": Form((list, attrgetter("maxlen"))),
+    "builtins.bytes": Form((lambda one: base64.b64encode(one).decode(),), lambda _: base64.b64decode, None),
+    "builtins.bytearray": Form((bytes,)),
+    "builtins.complex": _attributes_form("real", "imag"),
+    "builtins.range": _attributes_form("start", "stop", "step"),
+    "re.Pattern": Form((attrgetter("pattern"), attrgetter("flags")), lambda _: re.compile),
+    SIMPLE_DATETIME: Form((datetime.datetime.isoformat,), lambda _: datetime.datetime.fromisoformat),
+    DATETIME: _clock_form(datetime.datetime),
+    "datetime.time": _clock_form(datetime.time),
+    "datetime.date": Form((datetime.date.isoformat,), attrgetter("fromisoformat")),
+    "datetime.timedelta": _attributes_form("days", "seconds", "microseconds"),
+    "datetime.timezone": _zone_form(lambda one: (_offset_s(one), *one.__getinitargs__()[1:]), _with_offset),
+    "zoneinfo.ZoneInfo": _zone_form(_zone_key),
+    "pydantic_core._pydantic_core.TzInfo": _zone_form(_reduced_args),
+    "pydantic_core._pydantic_core.Url": Form((str,), _url_builder),
+    "pydantic_core._pydantic_core.MultiHostUrl": Form((str,), _url_builder),
+    "pytz.UTC": _zone_form(_reduced_args, lambda utc: lambda: utc),
+    "pytz._FixedOffset": _zone_form(_reduced_args, lambda _: pkgutil.resolve_name("pytz.FixedOffset")),
+    "pytz._p": _zone_form(_reduced_args),
+    "dateutil.tz.tz.tzutc": _zone_form(lambda _: ()),
+    "dateutil.tz.tz.tzoffset": _zone_form(lambda one: (one.tzname(None), _offset_s(one))),
+    "psycopg2.tz.FixedOffsetTimezone": _zone_form(lambda one: (_offset_s(one), one._name), _with_offset),
+    "bson.tz_util.FixedOffset": _zone_form(lambda one: (_offset_s(one), one.tzname(None)), _with_offset),
+    "bson.int64.Int64": Form((int,)),
+    "msgpack.ext.Timestamp": _attributes_form("seconds", "nanoseconds"),
+}
+"""Maps the qualified name of each type to its form."""
+
+
+def form_name(kind: type) -> str | None:
+    """Return the key of a type in :data:`FORMS`, or None if it has none."""
+    if kind.__module__ == "pytz.tzfile":  # pytz has a class for each zone, and one function that builds them
+        return "pytz._p"
+    return name if (name := qualified_name(kind)) in FORMS else None

@@ -1,0 +1,203 @@
+"""Encodes a loader's results, so that a hit returns the types and the state that the loader returned.
+
+With JSON and MessagePack, a result that is not plain is stored with the class and state of each object. With
+every serializer, a fingerprint of the annotated classes and of ``version`` turns another release's result
+into a miss.
+"""
+
+import collections.abc
+import functools
+import json
+import typing
+from collections.abc import Callable
+from typing import Any, Final
+
+from pycluster.client.errors import UsageError
+from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
+from pycluster.client.patterns.values.annotations import depends_on_receiver, receiver_class, return_type
+from pycluster.client.patterns.values.classes import AnnotatedClasses, digest_of, refusal_reason
+from pycluster.client.patterns.values.envelope import (
+    FLAG_ERROR,
+    FLAG_FINGERPRINT,
+    FLAG_TYPE_CONVERTED,
+    FLAG_UNWRITTEN,
+    Entry,
+)
+from pycluster.client.patterns.values.interruptions import raise_if_interrupted
+from pycluster.client.patterns.values.library_types import qualified_name
+from pycluster.client.patterns.values.serializers import (
+    JSON,
+    MSGPACK,
+    MSGPACK_EXTENSION_TYPES,
+    Codec,
+    Serializer,
+    has_only_plain_types,
+)
+from pycluster.client.patterns.values.state_reader import Read, exact_reader, plain_reader
+from pycluster.client.patterns.values.state_tags import ClassTable, Memo, OutdatedResultError
+from pycluster.client.patterns.values.state_writer import RefusedTypeError, StateWriter
+
+RECEIVER_CLASSES_MAX: Final = 64
+"""Maximum number of receiver classes for which a cached method memoizes its codec."""
+_JSON_CODE: Final = JSON.code[0]
+_MSGPACK_CODE: Final = MSGPACK.code[0]
+_STATE_CODES: Final = (_JSON_CODE, _MSGPACK_CODE)
+_REMEDY: Final = 'return other types, or set the cache option serializer to "pickle"'
+_encode_json: Final = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
+
+
+class ResultCodec:
+    """Encodes and decodes the results of the loaders that have one return annotation and ``version``.
+
+    Attributes:
+        fingerprint: What every result must have, or b"" if there are no classes and no version.
+        version_fingerprint: The same for the version alone, which is all that an exception depends on.
+    """
+
+    def __init__(self, hint: Any = Any, version: str | None = None) -> None:
+        annotated = AnnotatedClasses(hint)
+        versions = [] if version is None else [f"version {version}"]
+        self._has_classes, self._digest = bool(annotated.definitions), annotated.digest(*versions).encode()
+        self.fingerprint = self._digest if self._has_classes or versions else b""
+        self.version_fingerprint = digest_of(versions).encode() if versions else b""
+        classes = ClassTable(annotated.definitions)
+        self._writers: Memo[tuple[bool, bool], StateWriter] = Memo(
+            lambda mode: StateWriter(classes, has_bytes=mode[0], is_exact=mode[1])
+        )
+        self._parser = _TreeParser(exact_reader(classes))
+
+    def dumps(self, codec: Codec, value: Any) -> tuple[int, bytes, int, bytes]:
+        """Return a result's serializer code, payload, flags and fingerprint. Raises SerializationError."""
+        code = codec.serializer.code[0]
+        if code not in _STATE_CODES or type(value) is bytes:
+            return *codec.dumps(value), 0, self.fingerprint
+        if not self._has_classes and (payload := _dump_if_plain(codec.serializer, value)) is not None:
+            return code, payload, 0, self.fingerprint
+        try:
+            return code, self._dump_state(codec.serializer, value), FLAG_TYPE_CONVERTED, self._digest
+        except RefusedTypeError as exc:
+            raise SerializationError(value, f"{exc.describe(value)}; {_REMEDY}") from None
+        except RecursionError:
+            raise SerializationError(
+                value, f"it contains itself or is nested too deeply; {_REMEDY}"
+            ) from None
+        except (TypeError, ValueError, OverflowError) as exc:
+            raise_if_interrupted(exc, self._dump_state, codec.serializer, value)
+            raise SerializationError(value, f"{exc}; {_REMEDY}") from exc
+
+    def accepts(self, entry: Entry) -> bool:
+        """Return whether an entry is a result of this codec, or a value that no loader has stored."""
+        if entry.flags & FLAG_FINGERPRINT:
+            return entry.fingerprint == (
+                self.version_fingerprint if entry.flags & FLAG_ERROR else self._digest
+            )
+        if entry.flags & FLAG_TYPE_CONVERTED:
+            return False
+        expected = self.version_fingerprint if entry.flags & FLAG_ERROR else self.fingerprint
+        return not (expected and entry.cost_us) or bool(entry.flags & FLAG_UNWRITTEN)
+
+    def loads(self, codec: Codec, entry: Entry) -> Any:
+        """Decode an entry. Raises OutdatedResultError, or UnreadableValueError."""
+        if not self.accepts(entry):
+            raise OutdatedResultError
+        if entry.flags & FLAG_TYPE_CONVERTED:
+            return self._parser.parse(entry.code, entry.payload())
+        return codec.loads(entry.code, entry.payload())
+
+    def _dump_state(self, serializer: Serializer, value: Any) -> bytes:
+        is_msgpack = serializer.code == MSGPACK.code
+        tree = self._writers[is_msgpack, getattr(serializer, "is_exact", True)].write(value)
+        return MSGPACK.dump_tree(tree) if is_msgpack else _encode_json(tree).encode("utf-8", "surrogatepass")
+
+
+class FunctionResults:
+    """Provides the codec of a decorated function. The first call evaluates the annotation.
+
+    Attributes:
+        depends_on_receiver: Whether the codec depends on the class of the first argument, as with ``Self``.
+        codec: The codec of all calls, once it is known.
+
+    Raises:
+        UsageError: the annotation requires a class that the serializer can never store.
+    """
+
+    def __init__(self, function: Callable[..., Any], serializer: Serializer, version: str | None) -> None:
+        if serializer.code[0] in _STATE_CODES:
+            for kind in AnnotatedClasses(return_type(function)).unsupported:
+                raise UsageError(
+                    f"{function} returns {qualified_name(kind)}, which {refusal_reason(kind)}; {_REMEDY}"
+                )
+        self.depends_on_receiver = depends_on_receiver(function)
+        self.codec: ResultCodec | None = None
+        self._codec_for = functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)(
+            lambda receiver: ResultCodec(return_type(function, receiver), version)
+        )
+
+    def codec_for(self, args: tuple[Any, ...]) -> ResultCodec:
+        """Return the codec for a call with these positional arguments."""
+        if self.depends_on_receiver:
+            return self._codec_for(receiver_class(args[0]) if args else None)
+        self.codec = self._codec_for(None)
+        return self.codec
+
+
+def codec_of_loader(loader: Callable[..., Any], version: str | None, *, many: bool = False) -> ResultCodec:
+    """Return the codec for a loader's results. With ``many``, they are the values of the returned mapping."""
+    hint = return_type(loader)
+    if (
+        many
+        and isinstance(origin := typing.get_origin(hint), type)
+        and issubclass(origin, collections.abc.Mapping)
+    ):
+        hint = typing.get_args(hint)[-1:]
+        hint = hint[0] if hint else Any
+    try:
+        return _shared_codec(hint, version)
+    except TypeError:  # the annotation is unhashable
+        return ResultCodec(hint, version)
+
+
+def load_plain(entry: Entry) -> Any:
+    """Decode a result that has the state format into plain values. Raises UnreadableValueError."""
+    parser = _PLAIN_MSGPACK_PARSER if entry.code == _MSGPACK_CODE else _PLAIN_JSON_PARSER
+    return parser.parse(entry.code, entry.payload())
+
+
+def _dump_if_plain(serializer: Serializer, value: Any) -> bytes | None:
+    """Return the form that ``set`` stores, or None if the value needs the state format."""
+    try:
+        # MessagePack's extension types lose details, such as the name of a time zone.
+        is_lossy = serializer.code == MSGPACK.code and not has_only_plain_types(value)
+        return None if is_lossy else serializer.dumps(value)
+    except SerializationError, RecursionError:
+        return None
+
+
+class _TreeParser:
+    """Parses the state format, and passes each node to a reader."""
+
+    def __init__(self, read: Read) -> None:
+        self._read, self._decode_json = read, json.JSONDecoder(object_hook=read).raw_decode
+
+    def parse(self, code: int, payload: bytes) -> Any:
+        try:
+            return self._parse(code, payload)
+        except OutdatedResultError:
+            raise
+        except Exception as exc:  # corrupt data can raise any exception
+            raise_if_interrupted(exc, self._parse, code, payload)
+            raise UnreadableValueError(f"{type(exc).__name__}: {exc}") from exc
+
+    def _parse(self, code: int, payload: bytes) -> Any:
+        if code == _MSGPACK_CODE:
+            return MSGPACK.load_tree(payload, self._read)
+        return self._decode_json(payload.decode("utf-8", "surrogatepass"))[0]
+
+
+_shared_codec: Final = functools.lru_cache(maxsize=256)(ResultCodec)
+_PLAIN_JSON_PARSER: Final = _TreeParser(plain_reader(frozenset()))
+_PLAIN_MSGPACK_PARSER: Final = _TreeParser(
+    plain_reader(frozenset(qualified_name(kind) for kind, _, _ in MSGPACK_EXTENSION_TYPES.values()))
+)
+UNANNOTATED: Final = ResultCodec()
+"""The codec of a loader without a return annotation or a version."""

@@ -1,0 +1,275 @@
+"""Converts a result to a tree of JSON types that records the class and the state of each object.
+
+The value drives the conversion, so unions, generics and aliases need no code. A long list of one type is
+stored by column, because the loops over a column run in C. ``docs/internals/python-client.md`` describes the
+format.
+"""
+
+import enum
+from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import chain
+from typing import Any, Final
+
+from pycluster.client.patterns.values.classes import (
+    BASE_TYPES,
+    SCALAR_TYPES,
+    base_type,
+    class_tag,
+    is_model,
+    model_fields,
+    refusal_reason,
+    slots_of,
+)
+from pycluster.client.patterns.values.library_types import (
+    DATETIME,
+    FORMS,
+    SIMPLE_DATETIME,
+    are_simple_datetimes,
+    form_name,
+    qualified_name,
+)
+from pycluster.client.patterns.values.state_tags import (
+    BASE,
+    COLUMNS,
+    COUNT,
+    DICTS,
+    MODEL_SLOTS,
+    NAMES,
+    PARTS,
+    SETS,
+    SLOTS,
+    TAG,
+    ClassTable,
+    Memo,
+)
+
+type Write = Callable[[Any], Any]
+
+COLUMN_LENGTH_MIN: Final = 16
+_TEXT_TYPE: Final = frozenset({str})
+_ATTRS_HASH: Final = "_attrs_cached_hash"
+_SPECIAL_ATTRIBUTES: Final = frozenset({"__orig_class__", _ATTRS_HASH, TAG, SLOTS, BASE, COUNT})
+_BASE_VALUES: Final[Mapping[type, Write]] = {
+    str: str.__str__,
+    int: int.__int__,
+    float: float.__float__,
+    bytes: bytes.__bytes__,
+    tuple: lambda one: list(tuple.__iter__(one)),
+}
+
+
+class RefusedTypeError(Exception):
+    """A result contains an instance of ``kind`` that cannot be stored exactly."""
+
+    def __init__(self, kind: type, reason: str) -> None:
+        super().__init__(kind, reason)
+        self.kind, self.reason = kind, reason
+
+    def describe(self, result: Any) -> str:
+        """Return the reason, with the path from ``result`` to the first instance."""
+        pending, visited = [("value", result)], set[int]()
+        while pending:
+            path, value = pending.pop()
+            if type(value) is self.kind:
+                break
+            if id(value) not in visited:
+                visited.add(id(value))
+                pending += reversed([(path + step, child) for step, child in _children(value)])
+        else:
+            path = "a part of the value"
+        return f"{path} is {qualified_name(self.kind).removeprefix('builtins.')}, which {self.reason}"
+
+
+class StateWriter:
+    """Converts results to trees. Raises RefusedTypeError, or RecursionError for a cycle.
+
+    Args:
+        classes: The classes that may appear.
+        has_bytes: Whether the tree may contain bytes.
+        is_exact: If False, other subclasses of JSON's types are stored as their base types.
+    """
+
+    def __init__(self, classes: ClassTable, *, has_bytes: bool, is_exact: bool) -> None:
+        self._classes, self._is_exact = classes, is_exact
+        self._scalars = SCALAR_TYPES | {bytes} if has_bytes else SCALAR_TYPES
+        self._writers: Memo[type, Write] = Memo(self._writer_for)
+
+    def write(self, value: Any) -> Any:
+        """Return the tree of a value."""
+        return self._writers[type(value)](value)
+
+    def _writer_for(self, kind: type) -> Write:
+        if kind in self._scalars:
+            return lambda one: one
+        if kind is list:
+            return self._write_list
+        if kind is dict:
+            return self._write_dict
+        if (name := form_name(kind)) == DATETIME:
+            return self._write_datetime
+        if name is not None:
+            return lambda one: self._write_parts(name, one)
+        is_admitted, reason = self._classes.admits(kind), refusal_reason(kind)
+        if is_admitted and reason is None:
+            if not self._classes.register(tag := class_tag(kind), kind):
+                raise RefusedTypeError(kind, "has the name of another class")
+            return _enum_writer(tag, kind) if issubclass(kind, enum.Enum) else self._object_writer(tag, kind)
+        if not self._is_exact and (convert := _base_converter(kind)) is not None:
+            return lambda one: self.write(convert(one))
+        unnamed = "the return annotation does not name; annotate the function, such as `-> list[User]`"
+        raise RefusedTypeError(kind, reason or unnamed)
+
+    def _write_list(self, items: list[Any]) -> Any:
+        if (kinds := set(map(type, items))) <= self._scalars:
+            return items
+        if len(kinds) == 1 and len(items) >= COLUMN_LENGTH_MIN and (node := self._columns(*kinds, items)):
+            return node
+        writers = self._writers
+        return [writers[type(one)](one) for one in items]
+
+    def _write_dict(self, mapping: dict[Any, Any]) -> Any:
+        if TAG in mapping or not _TEXT_TYPE.issuperset(map(type, mapping)):
+            return self._write_parts("builtins.dict", mapping)
+        return self._write_values(mapping)
+
+    def _write_values(self, mapping: Mapping[str, Any]) -> dict[str, Any]:
+        writers, scalars = self._writers, self._scalars
+        return {
+            name: one if type(one) in scalars else writers[type(one)](one) for name, one in mapping.items()
+        }
+
+    def _write_datetime(self, moment: Any) -> Any:
+        return self._write_parts(SIMPLE_DATETIME if are_simple_datetimes((moment,)) else DATETIME, moment)
+
+    def _write_parts(self, name: str, value: Any) -> Any:
+        try:
+            parts = [get(value) for get in FORMS[name].getters]
+        except ValueError as exc:
+            raise RefusedTypeError(type(value), str(exc)) from exc
+        return {TAG: name, PARTS: self._write_list(parts)}
+
+    def _object_writer(self, tag: str, kind: type) -> Write:
+        has_dict, slots, base = bool(kind.__dictoffset__), slots_of(kind), base_type(kind)
+        usual = (
+            dict(zip(MODEL_SLOTS, (set(model_fields(kind)), None, None), strict=True))
+            if is_model(kind)
+            else {}
+        )
+
+        def write(one: Any) -> Any:
+            state = one.__dict__ if has_dict else {}
+            node = self._write_values(state if _is_ordinary(state) else _portable_state(kind, state))
+            node[TAG] = tag
+            if slots and (values := _slot_values(one, slots)) != usual:
+                node[SLOTS] = self._write_values(values)
+            if base is not object:
+                node[BASE] = self.write(_BASE_VALUES[base](one))
+            return node
+
+        return write
+
+    def _columns(self, kind: type, items: list[Any]) -> Any:
+        """Return the tree of a list of one type, or None if its items must be converted one by one."""
+        if kind is list:
+            return items if self._scalars.issuperset(map(type, chain.from_iterable(items))) else None
+        if kind is dict:
+            return self._dict_columns(items)
+        if kind is set and _TEXT_TYPE.issuperset(map(type, chain.from_iterable(items))):
+            return _set_columns(items)
+        if (name := form_name(kind)) is not None:
+            name = SIMPLE_DATETIME if name == DATETIME and are_simple_datetimes(items) else name
+            try:
+                columns = [list(map(get, items)) for get in FORMS[name].getters]
+            except ValueError as exc:
+                raise RefusedTypeError(kind, str(exc)) from exc
+            return {TAG: name, COLUMNS: list(map(self._write_list, columns))}
+        self.write(items[0])  # checks and registers the class
+        tag = self._classes.tags.get(kind)
+        return None if tag is None or issubclass(kind, enum.Enum) else self._object_columns(tag, kind, items)
+
+    def _dict_columns(self, items: list[dict[Any, Any]]) -> Any:
+        if len(set(map(tuple, items))) > 1 or set(map(type, chain.from_iterable(items))) != _TEXT_TYPE:
+            return None
+        columns = map(list, zip(*map(dict.values, items), strict=True))
+        return {TAG: DICTS, NAMES: list(items[0]), COLUMNS: list(map(self._write_list, columns))}
+
+    def _object_columns(self, tag: str, kind: type, items: list[Any]) -> Any:
+        node: dict[str, Any] = {TAG: tag, COUNT: len(items)}
+        slots = slots_of(kind)
+        try:
+            columns = {name: list(map(slot.__get__, items)) for name, slot in slots.items()}
+        except AttributeError:  # a slot is empty
+            return None
+        if _ATTRS_HASH in slots:
+            columns[_ATTRS_HASH] = [None] * len(items)
+        if kind.__dictoffset__ and any(states := list(map(vars, items))):
+            if not _is_ordinary(states[0]) or (table := self._dict_columns(states)) is None:
+                return None
+            node[COLUMNS] = table
+        node[SLOTS] = self._write_values(columns)
+        if (base := base_type(kind)) is not object:
+            node[BASE] = self._write_list(list(map(_BASE_VALUES[base], items)))
+        return node
+
+
+def _enum_writer(tag: str, kind: type[enum.Enum]) -> Write:
+    """Store a member's name and its plain value. A combination of flags has only its value."""
+
+    def write(one: enum.Enum) -> Any:
+        name = one._name_ if kind.__members__.get(one._name_) is one else None
+        if name is None and type(one._value_) not in SCALAR_TYPES:
+            raise RefusedTypeError(kind, "has no such member")
+        return {TAG: tag, PARTS: [one._value_ if type(one._value_) in SCALAR_TYPES else name, name]}
+
+    return write
+
+
+def _set_columns(items: list[set[str]]) -> Any:
+    """Store each distinct set once. Most models in a list have the same set of assigned fields."""
+    frozen = list(map(frozenset, items))
+    indexes = {one: index for index, one in enumerate(dict.fromkeys(frozen))}
+    return {TAG: SETS, NAMES: list(map(list, indexes)), COLUMNS: list(map(indexes.get, frozen))}
+
+
+def _is_ordinary(state: dict[Any, Any]) -> bool:
+    return _SPECIAL_ATTRIBUTES.isdisjoint(state) and _TEXT_TYPE.issuperset(map(type, state))
+
+
+def _portable_state(kind: type, state: dict[Any, Any]) -> dict[str, Any]:
+    """Drop the alias that ``Page[int]()`` records, and a cached hash, which differs between processes."""
+    kept = {name: one for name, one in state.items() if name not in ("__orig_class__", _ATTRS_HASH)}
+    if not _is_ordinary(kept):
+        raise RefusedTypeError(kind, "has an attribute whose name is not an identifier")
+    return kept | {_ATTRS_HASH: None} if _ATTRS_HASH in state else kept
+
+
+def _slot_values(instance: object, slots: Mapping[str, Any]) -> dict[str, Any]:
+    values = {}
+    for name, slot in slots.items():
+        try:
+            values[name] = None if name == _ATTRS_HASH else slot.__get__(instance)
+        except AttributeError:  # an empty slot stays empty
+            continue
+    return values
+
+
+def _base_converter(kind: type) -> Write | None:
+    for base in (dict, list):
+        if issubclass(kind, base):
+            return base
+    return _BASE_VALUES[base_type(kind)] if issubclass(kind, (str, int, float)) else None
+
+
+def _children(value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the parts of a value, each with the expression that selects it."""
+    if isinstance(value, dict):
+        yield from ((".keys()", key) for key in value)
+        yield from ((f"[{key!r}]", item) for key, item in value.items())
+    elif (isinstance(value, Collection) and form_name(type(value))) or isinstance(value, list | tuple):
+        if not isinstance(value, bytes | bytearray | range | str):
+            yield from ((f"[{index}]", item) for index, item in enumerate(value))
+    elif hasattr(type(value), "tzinfo"):
+        yield ".tzinfo", value.tzinfo
+    elif type(value) not in BASE_TYPES and form_name(type(value)) is None:
+        state = {**getattr(value, "__dict__", {}), **_slot_values(value, slots_of(type(value)))}
+        yield from ((f".{name}", item) for name, item in state.items())
