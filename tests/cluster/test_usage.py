@@ -23,6 +23,7 @@ from support.waiting import attempts_until_timeout, wait_until
 
 from pycluster.bench.browser import launch_browser
 from pycluster.client import Cluster
+from pycluster.client.patterns import Cache
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.metrics.usage.node_sampler import NodeSample, NodeSampler
 from pycluster.supervisor.metrics.usage.port_sampler import Budget
@@ -231,6 +232,23 @@ def test_reads_hits_and_evictions_are_attributed_to_their_patterns(
     assert (pages["reads_per_s"], pages["hit_share"], users["evictions_per_s"]) == (0, None, 0)
     evicted = node.info("stats")["evicted_keys"]
     assert evicted / 2 / (period_s + 1) < pages["evictions_per_s"] < 2 * evicted
+
+
+def test_values_that_a_client_may_reload_have_no_hit_rate(
+    node: redis.Redis, command_line: CommandLine
+) -> None:
+    policies: dict[str, Any] = {"plain": {}, "tagged": {"tags": ["catalog"]}, "stale": {"stale": 600}}
+    with Cluster("127.0.0.1", command_line.config.port) as cluster:
+        cache = Cache(cluster)
+        for number in range(600):
+            for name, policy in policies.items():
+                cache.get_or_load(f"{name}:{number % 50}", int, 600, **policy)
+    hits = node.info("stats")["keyspace_hits"]
+    report = json.loads(command_line.succeed("usage", "--json", *UNHURRIED))
+    found = by_pattern(report)
+    assert [found[f"{name}:*"]["hit_share"] is None for name in policies] == [False, True, True]
+    assert report["total"]["hit_share"] is None
+    assert node.info("stats")["keyspace_hits"] - hits < 100
 
 
 def test_read_log_retains_only_the_newest_reads_intact(node: redis.Redis) -> None:

@@ -65,7 +65,8 @@ class PortSamples:
 class PatternUsage:
     """The estimates for one pattern, or for a whole port. Shares are between 0 and 1.
 
-    `no_ttl_share` is None without sampled keys, and `hit_share` is None without sampled reads.
+    `no_ttl_share` is None without sampled keys, and `hit_share` is None without sampled reads, or if only
+    the clients know it.
     """
 
     pattern: str

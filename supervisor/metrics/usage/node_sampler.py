@@ -60,7 +60,7 @@ class NodeSampler:
     """A connection to one node, as the user of `credentials`, or with full access if they are None."""
 
     def __init__(self, target: Target, credentials: Credentials | None) -> None:
-        self._credentials = credentials
+        self.target, self._credentials = target, credentials
         self._connection = NodeConnection(attrs.evolve(target, secret="") if credentials else target)
         self.is_filtered = False
         """Whether any sample so far has omitted keys that the user may not read."""

@@ -11,6 +11,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.credentials import Credentials
+from pycluster.supervisor.metrics.usage.client_checks import find_client_checked
 from pycluster.supervisor.metrics.usage.estimates import PatternUsage, estimate_usage
 from pycluster.supervisor.metrics.usage.node_sampler import NodeSampler
 from pycluster.supervisor.metrics.usage.port_sampler import Budget, PortSampler, SampledNode
@@ -114,6 +115,11 @@ async def collect_usage(
                 await node.sampler.close()
         # The console's process also answers readiness probes.
         total, patterns = await trio.to_thread.run_sync(estimate_usage, samples, count)
+        if unknown := await _patterns_without_hit_rate(nodes, [each.pattern for each in patterns]):
+            total = attrs.evolve(total, hit_share=None)
+            patterns = [
+                attrs.evolve(each, hit_share=None) if each.pattern in unknown else each for each in patterns
+            ]
         gap = (
             KeyspaceGaps(ports=(plain_port,) * (plain_port in gaps.ports))
             if plain_port
@@ -133,6 +139,19 @@ async def collect_usage(
         for plain_port in {0, *(each.plain_port for each in records), *gaps.ports}:
             tasks.start_soon(report_port, plain_port)
     return [reports[port] for port in sorted(reports)]
+
+
+async def _patterns_without_hit_rate(nodes: Sequence[SampledNode], patterns: Sequence[str]) -> set[str]:
+    unknown: set[str] = set()
+
+    async def check(node: SampledNode) -> None:
+        unknown.update(await find_client_checked(node.sampler.target, node.reads.rows, patterns))
+
+    async with trio.open_nursery() as tasks:
+        for node in nodes:
+            if node.is_primary and not node.problem:  # caches read only from primaries
+                tasks.start_soon(check, node)
+    return unknown
 
 
 def _sampled_node(config: ClusterConfig, record: NodeRecord, credentials: Credentials | None) -> SampledNode:

@@ -1,0 +1,109 @@
+"""Finds the patterns whose hit rate only the clients know.
+
+A node counts a read as a hit if the key exists. The Python client's caches can still run the loader: a value
+with tags or dependencies may have been invalidated, and a value that outlives its `ttl` may need a refresh.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import trio
+
+from pycluster.client.patterns.errors import UnreadableValueError
+from pycluster.client.patterns.values.envelope import HEADER_BYTES, LoadLock, parse_envelope
+from pycluster.runtime import clock
+from pycluster.supervisor.metrics.usage.node_sampler import Row
+from pycluster.supervisor.metrics.usage.patterns import OTHER_KEYS, PatternMatcher
+from pycluster.supervisor.monitoring.connections.exchange import Command, ProbeError, Query, Replies
+from pycluster.supervisor.monitoring.connections.node_connection import NodeConnection
+from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, Target
+
+KEYS_PER_PATTERN = 8
+"""The number of recently read keys that are examined for each pattern on each primary."""
+CLOCK_SKEW_MS_MAX = 1_000
+
+# ARGV holds each key's database and its name in hexadecimal.
+# Unlike a plain GETRANGE, a script's reads do not enter the samples of a later report.
+_READ_STARTS = f"""#!lua flags=no-writes,allow-cross-slot-keys
+local found = {{}}
+for index = 1, #ARGV, 2 do
+  local key = ARGV[index + 1]:gsub('..', function(hex) return string.char(tonumber(hex, 16)) end)
+  redis.pcall('SELECT', ARGV[index])
+  local start = redis.pcall('GETRANGE', key, 0, {HEADER_BYTES})
+  found[#found + 1] = type(start) == 'string' and {{start, redis.call('PTTL', key)}} or {{'', -2}}
+end
+return found
+"""
+
+
+class StoredStart(NamedTuple):
+    """The first bytes of a string, and its TTL as PTTL returns it."""
+
+    raw: bytes
+    ttl_ms: int
+
+
+async def find_client_checked(target: Target, reads: Sequence[Row], patterns: Sequence[str]) -> set[str]:
+    """Return the patterns for which a primary's hits may have run a loader.
+
+    Args:
+        target: The primary, with full access. The result reveals no value.
+        reads: Its sampled reads, newest first.
+        patterns: The patterns of the report.
+    """
+    samples = await trio.to_thread.run_sync(_recent_hits, reads, patterns)
+    if not samples:
+        return set()
+    commands = {pattern: _read_starts_command(keys) for pattern, keys in samples.items()}
+    query = Query([*commands.values()], _parse_starts, "surrogateescape")
+    try:
+        starts = await NodeConnection(target).query(query, timeout_s=PROBE_TIMEOUT_S, keep_open=False)
+    except ProbeError:
+        return {*samples}  # an unverified rate is not shown
+    now_ms = clock.unix_ms()
+    return {
+        pattern for pattern, each in zip(samples, starts, strict=True) if is_checked_by_client(each, now_ms)
+    }
+
+
+def is_checked_by_client(starts: Sequence[StoredStart], now_ms: int) -> bool:
+    """Return whether a client may reject or refresh values that are like these."""
+    has_value = has_lock = False
+    for raw, ttl_ms in starts:
+        try:
+            stored = parse_envelope(raw)
+        except UnreadableValueError:
+            continue
+        if isinstance(stored, LoadLock):
+            has_lock = True
+        elif stored.tags or now_ms + ttl_ms > stored.fresh_until_ms + CLOCK_SKEW_MS_MAX:
+            return True
+        else:
+            has_value = True
+    return has_lock and not has_value
+
+
+def _recent_hits(reads: Sequence[Row], patterns: Sequence[str]) -> dict[str, set[tuple[int, str]]]:
+    """Return the databases and names of each pattern's most recently found keys."""
+    listed = [*(each for each in patterns if each != OTHER_KEYS), OTHER_KEYS]
+    hits = list(dict.fromkeys((row.db, row.name) for row in reads if row.flag))
+    samples = defaultdict[str, set[tuple[int, str]]](set)
+    for key, index in zip(hits, PatternMatcher(listed[:-1]).classify(name for _, name in hits), strict=True):
+        if len(keys := samples[listed[index]]) < KEYS_PER_PATTERN:
+            keys.add(key)
+    return samples
+
+
+def _read_starts_command(keys: set[tuple[int, str]]) -> Command:
+    args = [each for db, name in keys for each in (str(db), name.encode(errors="surrogateescape").hex())]
+    return ("EVAL", _READ_STARTS, "0", *args)
+
+
+def _parse_starts(replies: Replies) -> list[list[StoredStart]]:
+    if errors := [reply for reply in replies.values() if not isinstance(reply, list)]:
+        raise ProbeError(str(errors[0]))
+    return [
+        [StoredStart(start.encode(errors="surrogateescape"), ttl_ms) for start, ttl_ms in reply]
+        for reply in replies.values()
+    ]
