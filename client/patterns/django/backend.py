@@ -19,18 +19,18 @@ from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.django.clear_script import clear_by_script
 from pycluster.client.patterns.django.clients import CLIENTS
-from pycluster.client.patterns.django.deletion import DELETE_BATCH_SIZE, KeyDeletion
+from pycluster.client.patterns.django.deletion import KeyDeletion
 from pycluster.client.patterns.django.key_pattern import (
     KEY_MARKER,
     KeyPattern,
     default_key_pattern,
-    escape_glob,
     infer_hashed_key_pattern,
     infer_key_pattern,
 )
 from pycluster.client.patterns.django.options import parse_options, parse_text, split_location
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
+from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion, escape_glob
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.outages import assess_failure
 
@@ -258,12 +258,13 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         other_caches = _configured_key_patterns(self._config.urls) if is_incomplete else []
         return KeyDeletion(pattern, self._values, self.make_key, other_caches, type)
 
-    def _clear_by_script(self, deletion: KeyDeletion, client: AnyCluster) -> Steps[bool]:
+    def _clear_by_script(self, deletion: ScanDeletion, client: AnyCluster) -> Steps[bool]:
         """Try the fast path of ``clear``, which needs the node ports of a pycluster cluster."""
         router = client._executor.router
         slots = router.slots
         if not (
-            deletion.is_clear
+            isinstance(deletion, KeyDeletion)
+            and deletion.is_clear
             and self._values.may_clear_by_script
             and self._has_default_keys()
             and slots.sharded
@@ -276,16 +277,19 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     def _delete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
+        return self._run_deletion(self._start_deletion(pattern, type), itersize)
+
+    def _run_deletion(self, deletion: ScanDeletion, itersize: int | None = None) -> int:
         if not self.enabled:
             return 0
-        deletion, client = self._start_deletion(pattern, type), self._client
+        client = self._client
         if not (self._ignore_exceptions and client.breaker.is_open):
             with self._suppress_outages():
                 client._ensure_loaded()
                 for _ in deletion.passes(client):
                     if self.run(self._clear_by_script(deletion, client)):
                         continue
-                    for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
+                    for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type):
                         if deletion.add(key_text(key)):
                             self.run(deletion.delete_batch())
                     self.run(deletion.delete_batch())
@@ -296,17 +300,22 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     async def _adelete_matching(
         self, pattern: str | KeyPattern, itersize: int | None = None, type: str | None = None
     ) -> int:
+        return await self._arun_deletion(self._start_deletion(pattern, type), itersize)
+
+    async def _arun_deletion(self, deletion: ScanDeletion, itersize: int | None = None) -> int:
         if not self.enabled:
             return 0
         driver = CLIENTS.async_driver(self._config)
-        deletion, client = self._start_deletion(pattern, type), driver.client
+        client = driver.client
         if not (self._ignore_exceptions and client.breaker.is_open):
             with self._suppress_outages():
                 await client._ensure_loaded()
                 for _ in deletion.passes(client):
                     if await driver.run(self._clear_by_script(deletion, client)):
                         continue
-                    async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, type):
+                    async for key in client.scan_iter(
+                        deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type
+                    ):
                         if deletion.add(key_text(key)):
                             await driver.run(deletion.delete_batch())
                     await driver.run(deletion.delete_batch())

@@ -1,10 +1,9 @@
 """Selects the keys that ``clear`` and ``delete_pattern`` delete."""
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from pycluster.client.commands.scan import ScanCursor
 from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
@@ -14,19 +13,12 @@ from pycluster.client.patterns.django.plain_values import (
     is_integer,
     is_lock_token,
 )
-from pycluster.client.patterns.steps.dropped import record_dropped
-from pycluster.client.patterns.steps.keys import key_text
-from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
-from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request
+from pycluster.client.patterns.steps.scan_deletion import ScanDeletion
+from pycluster.client.patterns.steps.steps import SendAll, Sleep, Steps, read_request
 from pycluster.client.patterns.values.parts import is_part_key
 from pycluster.client.protocol.resp import encode
-from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
 
-DELETE_BATCH_SIZE: Final = 1_000
-"""Number of keys deleted per batch."""
-PASSES_MAX: Final = 3
-"""Bounds the scans of a deletion during a rolling restart, whose switchovers lose nothing."""
 MIGRATION_WAIT_MS: Final = 30_000
 """How long a batch waits for a key-by-key migration that separates a key from its lock marker."""
 _MIGRATION_POLL_MS: Final = 100
@@ -36,8 +28,8 @@ _FENCING_TOKEN_DIGITS: Final = 16
 _MARKER_PREFIX: Final = MARKER_PREFIX.encode()
 
 
-class KeyDeletion:
-    """Groups the results of one scan into batches to delete. The keys of locks are never deleted.
+class KeyDeletion(ScanDeletion):
+    """Deletes the keys that match a pattern. The keys of locks are never deleted.
 
     If the pattern is incomplete, the remaining keys are recognised by their values. An integer has no header,
     so it counts as the cache's only if the key function maps its key to itself.
@@ -59,66 +51,29 @@ class KeyDeletion:
         type: str | None = None,
     ) -> None:
         self._pattern = KeyPattern(pattern) if isinstance(pattern, str) else pattern
-        self.glob: Final = self._pattern.glob
+        super().__init__(self._pattern.glob, type)
         self.is_clear: Final = not isinstance(pattern, str)
         self._values, self._make_key, self._other_caches = values, make_key, other_caches
-        self._type = type
-        self._matched: list[str] = []
-        self._unmatched: list[str] = []
         self._ambiguous: str | None = None
-        self._deleted = 0
 
-    def passes(self, client: AnyCluster) -> Iterator[None]:
-        """Yield before each scan. A failover repeats it, as the new primary may lack recent deletions."""
-        for _ in range(PASSES_MAX):
-            primaries = {*client.primaries}
-            yield
-            if primaries.issubset(client.primaries):
-                return
-
-    def add(self, key: str) -> bool:
-        """Add a result of the scan, and return whether a batch is full."""
+    def _is_candidate(self, key: str) -> bool:
         if self._pattern.matches(key):
-            self._matched.append(key)
-        elif self._pattern.is_incomplete and not any(other.matches(key) for other in self._other_caches):
-            self._unmatched.append(key)
-        return len(self._matched) + len(self._unmatched) >= DELETE_BATCH_SIZE
+            return True
+        return self._pattern.is_incomplete and not any(other.matches(key) for other in self._other_caches)
 
-    def delete_batch(self) -> Steps[None]:
-        """Delete the selected keys among those added since the previous batch."""
-        if not (self._matched or self._unmatched):
-            return
-        keys = yield from self._take_batch()
-        replies = yield from self._values.delete(keys)
+    def _delete(self, keys: list[str]) -> Steps[int]:
+        selected = yield from self._select(keys)
+        replies = yield from self._values.delete(selected)
         # The parts of large values do not count.
-        self._deleted += sum(count for key, count in zip(keys, replies, strict=True) if not is_part_key(key))
+        return sum(count for key, count in zip(selected, replies, strict=True) if not is_part_key(key))
 
-    def delete_from_available_shards(self, breaker: CircuitBreaker) -> Steps[None]:
-        """Scan each shard separately, so that an outage drops only the deletions of the failed shards."""
-        yield from is_available(breaker, self.glob)  # a probe also loads the slot table
-        if not (shard_keys := breaker.shard_keys()):
-            record_dropped(1, "no node of the cluster is reachable")
-        for shard_key in shard_keys:
-            steps = self._delete_from_shard(shard_key)
-            yield from OutagePolicy(breaker, "allow").run_with_fallback(shard_key, steps, lambda _: None, 1)
-
-    def _delete_from_shard(self, shard_key: str) -> Steps[None]:
-        self._matched, self._unmatched = [], []  # left by a failed scan
-        cursor = ScanCursor(self.glob, DELETE_BATCH_SIZE, self._type)
-        while (args := cursor.next_command()) is not None:
-            for key in cursor.advance((yield Send(read_request(*args).replace(key=shard_key)))):
-                self.add(key_text(key))
-            yield from self.delete_batch()
-
-    def _take_batch(self) -> Steps[list[str]]:
+    def _select(self, keys: list[str]) -> Steps[list[str]]:
         """Return the keys to delete."""
-        matched, unmatched, self._matched, self._unmatched = self._matched, self._unmatched, [], []
-        keys = matched + unmatched
         starts = yield from self._values.read_starts(keys)
         selected = {
             key: start
-            for index, (key, start) in enumerate(zip(keys, starts, strict=True))
-            if not _may_be_lock(key, start) and (index < len(matched) or self._is_own_value(key, start))
+            for key, start in zip(keys, starts, strict=True)
+            if not _may_be_lock(key, start) and (self._pattern.matches(key) or self._is_own_value(key, start))
         }
         locks = yield from _find_custom_locks(
             [key for key, start in selected.items() if start and not is_encoded_value(start)]
@@ -143,7 +98,7 @@ class KeyDeletion:
                 f"clear() has kept integers such as {self._ambiguous!r}, which another program may own; "
                 "make KEY_FUNCTION start every key with a fixed prefix"
             )
-        return self._deleted
+        return super().finish()
 
 
 def may_be_lock_state(key: str) -> bool:

@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from os.path import commonprefix
 from typing import Any, Final, NamedTuple
 
+from pycluster.client.patterns.steps.scan_deletion import escape_glob
+
 KEY_MARKER: Final = "pyclusterkeymarker"
 _VERSION_MARKER: Final = 918_273_645
 _LONG_KEY_LENGTH: Final = 2_000
@@ -97,8 +99,3 @@ def _rewritten_key_regex(keys: Sequence[str]) -> str:
     if not prefix and all(_HEX_DIGEST_PATTERN.fullmatch(key) and len(key) == len(keys[0]) for key in keys):
         return f"[0-9a-f]{{{len(keys[0])}}}(?::part:.*)?"
     return f"{re.escape(prefix)}.*"
-
-
-def escape_glob(text: str) -> str:
-    """Escape glob characters, so that the pattern matches ``text`` literally."""
-    return "".join(f"\\{character}" if character in "*?[]^\\" else character for character in text)

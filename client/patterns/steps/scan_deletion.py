@@ -1,0 +1,86 @@
+"""Deletes the results of a key scan in batches."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from typing import Final
+
+from pycluster.client.commands.scan import ScanCursor
+from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.patterns.steps.keys import key_text
+from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
+from pycluster.client.patterns.steps.steps import Send, Steps, read_request
+from pycluster.client.routing.circuit_breaker import CircuitBreaker
+
+DELETE_BATCH_SIZE: Final = 1_000
+"""Number of keys deleted per batch."""
+PASSES_MAX: Final = 3
+"""Bounds the scans of a deletion during a rolling restart, whose switchovers lose nothing."""
+
+
+class ScanDeletion(ABC):
+    """Groups the results of a scan into batches. A subclass decides which keys of a batch to delete.
+
+    Args:
+        glob: The pattern to scan for.
+        type: The only data type to scan for, if any.
+    """
+
+    def __init__(self, glob: str, type: str | None) -> None:
+        self.glob: Final = glob
+        self.type: Final = type
+        self._batch: list[str] = []
+        self._deleted = 0
+
+    def passes(self, client: AnyCluster) -> Iterator[None]:
+        """Yield before each scan. A failover repeats it, as the new primary may lack recent deletions."""
+        for _ in range(PASSES_MAX):
+            primaries = {*client.primaries}
+            yield
+            if primaries.issubset(client.primaries):
+                return
+
+    def add(self, key: str) -> bool:
+        """Add a result of the scan, and return whether a batch is full."""
+        if self._is_candidate(key):
+            self._batch.append(key)
+        return len(self._batch) >= DELETE_BATCH_SIZE
+
+    def delete_batch(self) -> Steps[None]:
+        """Delete the selected keys among those added since the previous batch."""
+        keys, self._batch = self._batch, []
+        if keys:
+            self._deleted += yield from self._delete(keys)
+
+    def delete_from_available_shards(self, breaker: CircuitBreaker) -> Steps[None]:
+        """Scan each shard separately, so that an outage drops only the deletions of the failed shards."""
+        yield from is_available(breaker, self.glob)  # a probe also loads the slot table
+        if not (shard_keys := breaker.shard_keys()):
+            record_dropped(1, "no node of the cluster is reachable")
+        for shard_key in shard_keys:
+            steps = self._delete_from_shard(shard_key)
+            yield from OutagePolicy(breaker, "allow").run_with_fallback(shard_key, steps, lambda _: None, 1)
+
+    def finish(self) -> int:
+        """Return the number of deleted values."""
+        return self._deleted
+
+    def _delete_from_shard(self, shard_key: str) -> Steps[None]:
+        self._batch = []  # left by a failed scan
+        cursor = ScanCursor(self.glob, DELETE_BATCH_SIZE, self.type)
+        while (args := cursor.next_command()) is not None:
+            for key in cursor.advance((yield Send(read_request(*args).replace(key=shard_key)))):
+                self.add(key_text(key))
+            yield from self.delete_batch()
+
+    @abstractmethod
+    def _is_candidate(self, key: str) -> bool:
+        """Return whether a key's name allows its deletion."""
+
+    @abstractmethod
+    def _delete(self, keys: list[str]) -> Steps[int]:
+        """Delete those of the candidates whose values qualify, and return the number of deleted values."""
+
+
+def escape_glob(text: str) -> str:
+    """Escape glob characters, so that the pattern matches ``text`` literally."""
+    return "".join(f"\\{character}" if character in "*?[]^\\" else character for character in text)
