@@ -9,18 +9,22 @@ from pycluster.client.patterns import Cache, PenetrationGuard
 
 TTL_S = 3_600
 ROWS = 6
+CLEAR_SHARE = 0.25
+"""The share of the steps that also clear a function, which scans all keys."""
 JOIN_S = 0.05
 """How long a second caller gets to join a load that is in progress."""
 LOAD_TIMEOUT_S = 30.0
 
 
 class TaggedCaches(Workload):
-    """Cached rows that are updated and invalidated by tag, also while an older load is running."""
+    """Cached rows that are updated and invalidated by tag or `clear`, also while an older load is running."""
 
     def prepare(self) -> None:
         self._cache = Cache(self.connect(), prefix=f"{self.name}:")
         self._rows = {f"row:{number}": CachedRow() for number in range(ROWS)}
         self._threads = self.resources.enter_context(ThreadPoolExecutor(2))
+        self._cleared = CachedRow()
+        self._function = self._cache.cached(TTL_S, key="cleared:{number}")(self._load_cleared)
         self._read_all()
 
     def step(self) -> None:
@@ -32,15 +36,28 @@ class TaggedCaches(Workload):
         self._read(key)
         if self._cache.counts.hits == hits:
             raise NoProgressError("a value was not cached")
+        if self.rng.random() < CLEAR_SHARE:
+            self._clear()
 
     def verify(self, circumstances: Circumstances) -> None:
         self._read_all()
+        self._clear()
         self._invalidate_during_load(keep=True)
         self._invalidate_during_load(keep=False)
 
     def _read_all(self) -> None:
         for key in self._rows:
             self._read(key)
+        for number in range(ROWS):
+            self._cleared.check(self._function(number))
+
+    def _load_cleared(self, number: int) -> int:  # it spreads the results over the shards
+        return self._cleared.version
+
+    def _clear(self) -> None:
+        with self._cleared.updating():
+            self._function.clear()
+        self._read_all()
 
     def _read(self, key: str) -> None:
         row = self._rows[key]

@@ -40,7 +40,9 @@ from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration
+from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
+from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import parse_if_tagged
 from pycluster.client.patterns.values.results import codec_of_loader
@@ -95,6 +97,17 @@ class AsyncCached[**P, R](DecoratedFunction):
         either.
         """
         await self._cache.forget(self.key(*args, **kwargs))
+
+    async def clear(self) -> int:
+        """Delete the cached results for all arguments, and return their number. This scans all keys.
+
+        Results that are being computed are not stored either. Values from ``set`` and from the write patterns
+        remain.
+
+        Raises:
+            UsageError: the key template starts with a placeholder.
+        """
+        return await self._cache._run_deletion(self._site.start_deletion(self._cache.prefix))
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the full cluster key for these arguments, including the prefix."""
@@ -389,6 +402,23 @@ class AsyncCache:
         await self._driver.run(self.store.unlink([full_key]))
         if self.near is not None:
             self.near.drop([full_key])
+
+    async def _run_deletion(self, deletion: ScanDeletion) -> int:
+        if not self.enabled:
+            return 0
+        driver, client = self._driver, self._driver.client
+        try:
+            await client._ensure_loaded()
+            for _ in deletion.passes(client):
+                async for key in client.scan_iter(deletion.glob, DELETE_BATCH_SIZE, deletion.type):
+                    if deletion.add(key_text(key)):
+                        await driver.run(deletion.delete_batch())
+                await driver.run(deletion.delete_batch())
+        finally:
+            self.store.flights.forget()
+            if self.near is not None:
+                self.near.clear()
+        return deletion.finish()
 
     async def get(self, key: str, default: Any = None) -> Any:
         """Return the cached value of ``key``.

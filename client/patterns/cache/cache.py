@@ -39,7 +39,9 @@ from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
+from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
+from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.patterns.values.envelope import parse_if_tagged
 from pycluster.client.patterns.values.results import codec_of_loader
@@ -93,6 +95,17 @@ class Cached[**P, R](DecoratedFunction):
         either.
         """
         self._cache.forget(self.key(*args, **kwargs))
+
+    def clear(self) -> int:
+        """Delete the cached results for all arguments, and return their number. This scans all keys.
+
+        Results that are being computed are not stored either. Values from ``set`` and from the write patterns
+        remain.
+
+        Raises:
+            UsageError: the key template starts with a placeholder.
+        """
+        return self._cache._run_deletion(self._site.start_deletion(self._cache.prefix))
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the full cluster key for these arguments, including the prefix."""
@@ -385,6 +398,23 @@ class Cache:
         self._driver.run(self.store.unlink([full_key]))
         if self.near is not None:
             self.near.drop([full_key])
+
+    def _run_deletion(self, deletion: ScanDeletion) -> int:
+        if not self.enabled:
+            return 0
+        driver, client = self._driver, self._driver.client
+        try:
+            client._ensure_loaded()
+            for _ in deletion.passes(client):
+                for key in client.scan_iter(deletion.glob, DELETE_BATCH_SIZE, deletion.type):
+                    if deletion.add(key_text(key)):
+                        driver.run(deletion.delete_batch())
+                driver.run(deletion.delete_batch())
+        finally:
+            self.store.flights.forget()
+            if self.near is not None:
+                self.near.clear()
+        return deletion.finish()
 
     def get(self, key: str, default: Any = None) -> Any:
         """Return the cached value of ``key``.

@@ -16,6 +16,7 @@ from pycluster.client.patterns.cache.lookup import CacheRequest, name_of_loader
 from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.cache.policy import Policy
+from pycluster.client.patterns.cache.result_deletion import ResultDeletion
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource, Rows, selections_of
 from pycluster.client.patterns.values.annotations import receiver_class
@@ -114,7 +115,7 @@ class CachedFunction:
         self._keys = CallKeys(function, key, tags, prefix, registry, ignore)
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
-        self._prefix, self._policy = prefix, policy
+        self._prefix, self._policy, self._template = prefix, policy, key
         self.counts = FUNCTION_TOTALS.add(self, _module_of(function), self._name)
         self.results = FunctionResults(function, serializer, policy.version)
         self._requests: dict[tuple[Any, ...], CacheRequest] = {}
@@ -162,6 +163,10 @@ class CachedFunction:
                     self._requests.clear()
                 self._requests[memo_key] = request
         return request
+
+    def start_deletion(self, before: str, after: str = "") -> ResultDeletion:
+        """Return the deletion of all results, given the cache's text around each key. Raises UsageError."""
+        return ResultDeletion(self.function, self._template, self._keys.fixed_prefix, before, after)
 
     def _build_request(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], key: str, passed: tuple[str, ...]

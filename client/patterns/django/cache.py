@@ -318,7 +318,7 @@ class ClusterCache(Backend):
 
         The arguments are those of :meth:`Cache.cached`. KEY_PREFIX, VERSION and KEY_FUNCTION apply to the
         key. A returned QuerySet is evaluated. The decorated function has the methods ``invalidate``,
-        ``ainvalidate`` and ``key``, which take the function's arguments.
+        ``ainvalidate`` and ``key``, which take the function's arguments, and ``clear`` and ``aclear``.
 
         Raises:
             UsageError: the settings are invalid, or the function is a view.

@@ -22,6 +22,7 @@ from pycluster.client.patterns.cache.naming import FunctionRegistry, signature_o
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
+from pycluster.client.patterns.django.near_registry import drop_all_copies
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows
 from pycluster.client.patterns.steps.durations import Duration
 
@@ -105,6 +106,30 @@ class DjangoCached[**P, R](DecoratedFunction):
         """Async version of :meth:`invalidate`."""
         name = self._backend.make_key(self.key(*args, **kwargs))
         await self._backend._arun(name, self._backend._values.delete([name]), 0, 1)
+
+    def clear(self) -> int:
+        """Delete the cached results for all arguments, and return their number. See :meth:`Cached.clear`.
+
+        Raises:
+            UsageError: the key template starts with a placeholder, or KEY_FUNCTION hashes keys.
+        """
+        deletion = self._site.start_deletion(*self._backend._key_affixes(None))
+        try:
+            deleted = self._backend._run_deletion(deletion)
+        finally:
+            drop_all_copies()
+        self._backend._check_no_hashed_keys(None)
+        return deleted
+
+    async def aclear(self) -> int:
+        """Async version of :meth:`clear`."""
+        deletion = self._site.start_deletion(*self._backend._key_affixes(None))
+        try:
+            deleted = await self._backend._arun_deletion(deletion)
+        finally:
+            drop_all_copies()
+        await self._backend._acheck_no_hashed_keys(None)
+        return deleted
 
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...

@@ -149,3 +149,8 @@ def test_timeout_removes_the_flight_of_an_interrupted_leader(cache: ClusterCache
     with pytest.raises(LoadTimeoutError):
         function()
     assert function() == 1
+
+
+def test_background_refreshes_are_refused(cache: ClusterCache) -> None:
+    with pytest.raises(UsageError, match="no background refreshes"):
+        cache.cached(60, background=True)

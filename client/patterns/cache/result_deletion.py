@@ -1,0 +1,118 @@
+"""Implements a cached function's ``clear``, which deletes its results and its load locks.
+
+Only a loader stores a load duration in a value's header, so that values from ``set`` and from the write
+patterns can remain.
+"""
+
+import annotationlib
+import inspect
+import re
+import string
+import uuid
+from collections.abc import Callable
+from typing import Any, Final
+
+from pycluster.client.errors import UsageError, WrongTypeError, raise_first_error
+from pycluster.client.patterns.cache import unwritten
+from pycluster.client.patterns.steps.scan_deletion import ScanDeletion, escape_glob
+from pycluster.client.patterns.steps.scripts import Script, is_refused
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
+from pycluster.client.patterns.values.envelope import (
+    FLAG_JOURNALED,
+    FLAG_UNWRITTEN,
+    HEADER_BYTES,
+    MAGIC,
+    LoadLock,
+)
+
+_LOCK_START: Final = LoadLock(b"").raw
+_LOAD_DURATION: Final = slice(12, 16)
+_SEPARATOR_FREE_ANNOTATIONS: Final = (int, "int", uuid.UUID, "UUID", "uuid.UUID")
+
+# A refresh of a value from `set` gives it the ID (0, N). Changing N prevents that refresh from being stored.
+_DELETE_SCRIPT: Final = Script(
+    f"""
+local start = redis.pcall('GETRANGE', KEYS[1], 0, {HEADER_BYTES - 1})
+if #start < {HEADER_BYTES} or start:byte(1) ~= {MAGIC} then return 0 end
+local function has(flag) return start:byte(3) % (2 * flag) >= flag end
+if has({FLAG_UNWRITTEN}) then return 0 end
+local is_lock = start:sub(3, 4) == '\\0l'
+if is_lock or start:sub({_LOAD_DURATION.start + 1}, {_LOAD_DURATION.stop}) ~= string.rep('\\0', 4) then
+    redis.call('UNLINK', KEYS[1])
+    return is_lock and 0 or 1
+end
+local at = {HEADER_BYTES} + start:byte(-2) * 256 + start:byte(-1)
+local id = has({FLAG_JOURNALED}) and redis.call('GETRANGE', KEYS[1], at, at + 15)
+if id and id:sub(1, 8) == string.rep('\\0', 8) then
+    redis.call('SETRANGE', KEYS[1], at + 15, string.char((id:byte(16) + 1) % 256))
+end
+return 0
+""",
+    repeatable=True,
+)
+
+
+class ResultDeletion(ScanDeletion):
+    """Deletes the values that loaders have stored, or are loading, under the keys of one function.
+
+    Args:
+        function: The function.
+        template: Its key template, or None.
+        fixed_prefix: The text with which its keys start, after ``before``.
+        before: The text that the cache puts before each key.
+        after: The text that the cache puts after each key.
+
+    Raises:
+        UsageError: ``fixed_prefix`` is empty.
+    """
+
+    def __init__(
+        self, function: Callable[..., Any], template: str | None, fixed_prefix: str, before: str, after: str
+    ) -> None:
+        if not fixed_prefix:
+            raise UsageError(
+                f"clear() cannot find the results with the key {template!r}, because it has no fixed prefix; "
+                "start the key with text that is unique to the function"
+            )
+        super().__init__(escape_glob(before + fixed_prefix) + "*", "string")
+        own = f"{re.escape(fixed_prefix)}.*" if template is None else _template_regex(template, function)
+        self._regex = re.compile(re.escape(before) + own + re.escape(after), re.DOTALL)
+
+    def _is_candidate(self, key: str) -> bool:
+        return self._regex.fullmatch(key) is not None
+
+    def _delete(self, keys: list[str]) -> Steps[int]:
+        replies = yield SendAll([_DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys])
+        if any(map(is_refused, replies)):
+            return (yield from _delete_without_script(keys))
+        return sum(raise_first_error(replies))
+
+
+def _delete_without_script(keys: list[str]) -> Steps[int]:
+    """Check and delete in two steps, between which ``set`` can store a value that is then deleted too."""
+    replies = yield SendAll([read_request("GETRANGE", key, 0, HEADER_BYTES - 1) for key in keys])
+    starts = raise_first_error([b"" if isinstance(one, WrongTypeError) else one for one in replies])
+    loaded = {key: start for key, start in zip(keys, starts, strict=True) if _is_from_loader(start)}
+    yield from unwritten.delete_values([*loaded])
+    return sum(not start.startswith(_LOCK_START) for start in loaded.values())
+
+
+def _is_from_loader(start: bytes) -> bool:
+    if len(start) < HEADER_BYTES or start[0] != MAGIC or start[2] & FLAG_UNWRITTEN:
+        return False
+    return start.startswith(_LOCK_START) or any(start[_LOAD_DURATION])
+
+
+def _template_regex(template: str, function: Callable[..., Any]) -> str:
+    """Return a regular expression for all keys that a template can produce.
+
+    An integer or a UUID has no separator, so ``user:{id}`` does not match another function's ``user:7:cart``.
+    """
+    parameters = inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF).parameters
+    regex = ""
+    for literal, field, spec, _ in string.Formatter().parse(template):
+        regex += re.escape(literal)
+        if field is not None:
+            annotation = parameters[field].annotation if field in parameters and not spec else None
+            regex += "[^:/|]*" if annotation in _SEPARATOR_FREE_ANNOTATIONS else ".*"
+    return regex
