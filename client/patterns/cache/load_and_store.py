@@ -196,7 +196,8 @@ class LoadAndStore(Lookup):
         """
         policy = request.policy
         fresh_ms = policy.absent_ttl_ms if value is None or flags else policy.fresh_duration_ms(value)
-        until_ms, cost_us = self._now_ms() + fresh_ms, clock.monotonic_us() - started_us
+        cost_us = max(1, clock.monotonic_us() - started_us)  # 0 would mean that no loader stored the value
+        until_ms = self._now_ms() + fresh_ms
         entry = self.values.encode_result(request.results, value, until_ms, cost_us, tags, flags)
         return entry, fresh_ms
 
