@@ -260,13 +260,15 @@ def main():
     (queries, narrow), loaded = generate_queries(), set()
     names = list(queries)
 
-    @cache.cached(600, depends=db)
+    @cache.cached(600, key="query:{index}", depends=db)
     def cached(index):
         loaded.add(names[index])
         return queries[names[index]]()
 
     verifying = caches["verifying"]
-    verified = verifying.cached(600, depends=db)(cached.__wrapped__)  # it shares the values of `cached`
+    verified = verifying.cached(600, key="query:{index}", depends=db)(
+        cached.__wrapped__
+    )  # it shares the values of `cached`
 
     def reloaded_after(sql, *, compare=True):
         writer.execute(sql.encode())

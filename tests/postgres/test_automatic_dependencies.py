@@ -285,12 +285,21 @@ def test_callers_of_an_uncacheable_value_do_not_take_turns(shop):
             assert call.result() is None
 
 
-def test_declared_list_that_omits_a_table_is_reported(shop, caplog):
+def test_declared_list_that_omits_a_table_is_not_cached(shop, caplog):
     query = "SELECT n, now() IS NULL FROM counters LEFT JOIN events_low USING (id)"
     shop.cached(query, depends=[shop.db.rows("counters"), shop.db.rows("public.events")]).warm()
     assert "omits" not in caplog.text
-    shop.cached(query, depends=[shop.db.rows("counters")]).warm()
-    assert caplog.text.count("reads public.events_low, which its `depends` omits") == 1
+    omitting = shop.cached(query, depends=[shop.db.rows("counters")])
+    assert_not_cached(omitting, caplog, "reads public.events_low, which its `depends` omits")
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+def test_declared_list_that_omits_the_table_of_an_inner_hit_is_not_cached(shop, is_automatic):
+    notes, counters = shop.db.rows("notes"), shop.db.rows("counters")
+    (inner := shop.cached("TABLE notes", depends=shop.db if is_automatic else [notes])).warm()
+    omitting = shop.cached(inner.function, depends=[counters])
+    assert not any(omitting.is_hit() for _ in range(3))
+    shop.cached(inner.function, depends=[counters, notes]).warm()
 
 
 def test_equality_of_an_orm_query_narrows_its_table(shop):

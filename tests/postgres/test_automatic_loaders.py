@@ -119,8 +119,8 @@ def test_declared_list_is_checked_in_a_thread_without_the_context(shop, caplog):
     plain.warm()
     outer(plain.function).warm()
     assert "give it `depends` too" in caplog.text
-    outer(lambda: shop.rows("TABLE notes")).warm()
-    assert "reads public.notes, which its `depends` omits" in caplog.text
+    omitting = outer(lambda: shop.rows("TABLE notes"))
+    assert_not_cached(omitting, caplog, "reads public.notes, which its `depends` omits")
     assert_not_cached(outer(inner.function), caplog, "in another thread")
 
 

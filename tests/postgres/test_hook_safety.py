@@ -161,17 +161,19 @@ def test_refusal_names_the_key_and_the_line(shop, caplog):
 
 
 @pytest.mark.parametrize("zone", [datetime.UTC, None])
-def test_current_time_as_a_parameter_is_reported_once(shop, caplog, monkeypatch, zone):
+def test_current_time_as_a_parameter_is_cached_only_with_declared_rows(shop, caplog, zone):
     def count(time):
         return len(shop.connection.execute(f"{COUNTER} WHERE %s > timestamp '2000-01-01'", [time]).fetchall())
 
-    monkeypatch.setattr(statement_tracking, "_warned_about_time", set())
     earlier = datetime.datetime.now(zone) - datetime.timedelta(milliseconds=1)
     shop.cached(lambda: count(earlier)).warm()
     assert "current time" not in caplog.text
-    for _ in range(2):
-        shop.cached(lambda: count(datetime.datetime.now(zone))).warm()
-    assert caplog.text.count(f"passes the current time to a query at {__file__}") == 1
+    current = shop.cached(lambda: count(datetime.datetime.now(zone)))
+    assert_not_cached(current, caplog, "passes the current time to a query")
+    shop.cached(lambda: count(datetime.datetime.now(zone)), depends=[shop.db.rows("counters")]).warm()
+    inner = shop.cache.cached(600, key=f"at:{zone}:{{time}}", depends=shop.db)(count)
+    outer = shop.cached(lambda: inner(datetime.datetime.now(zone)))
+    assert not any(outer.is_hit() for _ in range(3))
 
 
 def test_enum_with_a_custom_adapter_depends_on_the_whole_table(shop):

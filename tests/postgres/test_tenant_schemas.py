@@ -1,6 +1,7 @@
 """Dependencies on a table that exists in several schemas."""
 
 import contextlib
+import uuid
 
 import psycopg
 import pytest
@@ -30,16 +31,19 @@ def tenants(postgres, cache_cluster, tmp_path_factory):
 
 
 @pytest.fixture
-def process(tenants, request, monkeypatch):
+def process(tenants, monkeypatch):
     """Returns a function that creates the state of a process, whose cached function takes a schema."""
     monkeypatch.setattr(checks, "BARRIER_TIMEOUT_MS", 60_000)
+    prefix = f"{tenants.name}:{uuid.uuid4().hex}:"
     engine = sa.create_engine(tenants.dsn.replace("postgresql", "postgresql+psycopg"))
 
-    def create(table, how="SET search_path = {}, public"):
-        cache, reads = Cache(tenants.client, prefix=f"{tenants.name}:{request.node.name}:"), CountedReads()
-        db = Database(cache, tenants.name, max_lag=MAX_LAG_S)
+    def create(
+        table, how="SET search_path = {}, public", key="price:{schema}", is_automatic=False, **options
+    ):
+        cache, reads = Cache(tenants.client, prefix=prefix), CountedReads()
+        db = Database(cache, tenants.name, max_lag=MAX_LAG_S, **options)
 
-        @cache.cached(600, key="price:{schema}", depends=[db.rows(table, id=1)])
+        @cache.cached(600, key=key, depends=db if is_automatic else [db.rows(table, id=1)])
         def price(schema):
             if how == "unwatched":
                 return reads.loaded(tenants.execute(f"SELECT price FROM {schema}.{table}")[0][0])
@@ -101,7 +105,7 @@ def test_ambiguous_name_is_not_cached_without_a_watched_connection(process, capl
 def test_outer_value_depends_on_the_tables_of_an_inner_hit(tenants, process):
     (db, inner), outer = process("product"), CountedReads()
     inner.warm("first")
-    cached = db._cache.cached(600, key="outer", depends=[db.rows("product")])
+    cached = db._cache.cached(600, key="outer:first", depends=[db.rows("product")])
     outer.function = cached(lambda: outer.loaded(inner.function("first")))
     outer.warm()
     assert raise_price(tenants, db, "first.product") == outer.function()
@@ -118,3 +122,27 @@ def test_query_in_a_pipeline_is_cached_only_with_the_full_name(tenants, process)
         reads.function = lambda name: db._cache.get_or_load(name, load, 600, depends=[db.rows(name)])
         reads.warm("public.stock")
         assert not any(reads.is_hit("stock") for _ in range(2))
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+@pytest.mark.parametrize("how", ["SET search_path = {}", "translate"])
+def test_key_without_the_schema_is_not_cached(process, caplog, how, is_automatic):
+    process("product", how, is_automatic=is_automatic)[1].warm("first")
+    _, reads = process("product", how, "price:first_second", is_automatic)
+    assert not any(reads.is_hit(schema) for schema in ("first", "first", "first", "second"))
+    assert "keys_identify_tenant=True" in caplog.text
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+def test_key_needs_no_schema_if_the_table_is_qualified_or_the_user_vouches_for_it(process, is_automatic):
+    process("first.product", key="qualified", is_automatic=is_automatic)[1].warm("second")
+    process("product", key="tenant:1", is_automatic=is_automatic, keys_identify_tenant=True)[1].warm("first")
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+def test_outer_key_without_the_schema_of_an_inner_hit_is_not_cached(process, is_automatic):
+    (db, inner), outer = process("product", is_automatic=is_automatic), CountedReads()
+    inner.warm("first")
+    cached = db._cache.cached(600, key="outer", depends=db if is_automatic else [db.rows("product")])
+    outer.function = cached(lambda: outer.loaded(inner.function("first")))
+    assert not any(outer.is_hit() for _ in range(4))

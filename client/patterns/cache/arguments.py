@@ -190,16 +190,16 @@ def _encode_set(values: Collection[Any]) -> Encoding:
 
 
 def _encode_dict(value: Any) -> Encoding:
+    pairs, sizes = value.items(), ""
     if callable(getattr(type(value), "lists", None)):  # in a multi-dict, `items` has one value per key
         pairs = [(key, group[0] if len(group) == 1 else tuple(group)) for key, group in value.lists()]
-    else:
-        pairs = list(value.items())
+        sizes = str([len(group) for _, group in value.lists()])
     texts, marks = _encode_each([part for pair in pairs for part in pair])
     items = [f"{key}:{item}" for key, item in zip(texts[::2], texts[1::2], strict=True)]
     if not isinstance(value, collections.OrderedDict) and (ordered := sorted(items)) != items:
         marks += f"order{sorted(range(len(items)), key=items.__getitem__)}"
         items = ordered
-    return f"{{{','.join(items)}}}", marks
+    return f"{{{','.join(items)}}}", marks + sizes
 
 
 def _marked(mark: str, encoding: Encoding) -> Encoding:

@@ -186,8 +186,12 @@ def _repr_of_scalars(value: Any) -> str | None:
         return repr(value)
     if not isinstance(value, (list, tuple, dict)):
         return None
-    texts = []
-    for item in [part for pair in value.items() for part in pair] if isinstance(value, dict) else value:
+    items, texts = value, []
+    if isinstance(value, dict):
+        # A multi-dict's own `items` has only one value per key.
+        pairs = value.items() if kind is collections.OrderedDict else dict.items(value)
+        items = [part for pair in pairs for part in pair]
+    for item in items:
         if (text := _repr_of_scalars(item)) is None:
             return None
         texts.append(text)
@@ -199,7 +203,8 @@ def _repr_of_scalars(value: Any) -> str | None:
         return f"{{{', '.join(map('{}: {}'.format, texts[::2], texts[1::2], strict=True))}}}"
     if kind is collections.OrderedDict and value:  # Python 3.12 changed its repr
         return f"OrderedDict([{', '.join(map('({}, {})'.format, texts[::2], texts[1::2], strict=True))}])"
-    return None if ADDRESS_TEXT in (text := str(value)) else text
+    is_stable = texts == list(map(repr, items)) and ADDRESS_TEXT not in str(value)
+    return str(value) if is_stable else None
 
 
 def _has_address(value: Any) -> bool:

@@ -200,7 +200,7 @@ def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> None:
     for table in reads.tables:
         for name in table.names:
             if table.is_unqualified or name.partition(".")[0] in load.translated_schemas:
-                check_tenant(load, tracker, name)
+                check_tenant(load, tracker, [name])
 
 
 def _is_connected_to(watched: WatchedConnection, subscription: Subscription | None) -> bool:

@@ -1,7 +1,7 @@
 """Rejects a load that reads a table which its declared rows omit, or which its key does not identify."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from pycluster.client.patterns.freshness.loads import Load
 from pycluster.client.patterns.freshness.subscription import DEFINITIONS, Subscription
@@ -25,16 +25,16 @@ def check_declared(load: Load, subscription: Subscription | None, names: Sequenc
         )
 
 
-def check_tenant(load: Load, tracker: FreshnessTracker, table: str) -> None:
+def check_tenant(load: Load, tracker: FreshnessTracker, candidates: Collection[str]) -> None:
     """Reject a load whose session has chosen a table's schema, unless the key shows that choice.
 
     A hit runs no query, so a caller with another ``search_path`` would get this schema's rows.
+    ``candidates`` has the full names of the tables that the load may have meant by one name.
     """
-    schema, _, name = table.partition(".")
-    subscription = tracker.subscription
-    if subscription is None or name not in subscription.repeated_names or tracker.keys_identify_tenant:
+    if not candidates or (subscription := tracker.subscription) is None or tracker.keys_identify_tenant:
         return
-    if not _has_word(load.key, schema):
+    name = (table := min(candidates)).partition(".")[2]
+    if name in subscription.repeated_names and not any(_has_schema(load.key, one) for one in candidates):
         load.reject(
             f"it reads {table}, and another followed schema also has a table {name}; put the schema's name "
             "into the key, or pass `keys_identify_tenant=True` to `Database` if keys identify the tenant "
@@ -50,9 +50,10 @@ def check_inner_value(load: Load, tracker: FreshnessTracker, key: str, tags: Seq
     for table in sorted(names & subscription.tables_by_name.keys()):
         if load.declared:
             check_declared(load, subscription, [table])
-        if _has_word(key, table.partition(".")[0]):
-            check_tenant(load, tracker, table)
+        if _has_schema(key, table):
+            check_tenant(load, tracker, [table])
 
 
-def _has_word(key: str, word: str) -> bool:
-    return re.search(rf"(?<!\w){re.escape(word)}(?!\w)", key) is not None
+def _has_schema(key: str, table: str) -> bool:
+    """Return whether a key contains the name of a table's schema as a word."""
+    return re.search(rf"(?<!\w){re.escape(table.partition('.')[0])}(?!\w)", key) is not None

@@ -73,8 +73,7 @@ def verify(dependencies: Sequence[Dependency], planned: Resolution | None, load:
         tracker, name = dependency.tracker, dependency.selection.table
         if (subscription := tracker.subscription) is None:
             continue
-        for table in load.tables[name] - {name}:
-            check_tenant(load, tracker, table)
+        check_tenant(load, tracker, load.tables[name] - {name})
         default = subscription.tables_by_name.get(name)
         expected = (planned or {}).get(name, [name if default is None else default.name])
         if not load.tables[name] and name in subscription.ambiguous_names:

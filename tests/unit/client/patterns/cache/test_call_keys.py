@@ -280,3 +280,77 @@ def test_bound_values_are_part_of_the_variant() -> None:
 def test_calls_without_tuples_or_enums_have_no_variant() -> None:
     call = CallKeys(product, None, ()).identify(([1, {"a": {2}}], "en", 3, 4), {})
     assert call == (f"{__name__}.product:[1,{{'a':{{2}}}}],'en',[3,4],False", b"")
+
+
+def test_order_of_a_dict_changes_the_variant_but_not_the_key() -> None:
+    one, other = (CallKeys(page, None, ()).identify((dict.fromkeys(order),), {}) for order in ("ab", "ba"))
+    assert one[0] == other[0]
+    assert one[1] != other[1]
+
+
+def test_template_refuses_an_object_unless_the_user_chooses_its_str() -> None:
+    error = ValueError("a")
+    with pytest.raises(UsageError, match=r"use \{user!s\}"):
+        CallKeys(page, "page:{user}", ()).key((error,), {})
+    keys = CallKeys(page, "page:{user!s}", ["tag:{user}"])
+    assert (keys.key((error,), {}), keys.tags((error,), {})) == ("page:a", ("tag:a",))
+
+
+def orders(session: object, user: Any, limit: int = 10, log: object = User()) -> None: ...
+
+
+def test_ignored_parameters_are_left_out_of_the_key() -> None:
+    keys = CallKeys(orders, None, (), ignore=["session", "log"])
+    assert (
+        keys.key((User(), 7), {}) == keys.key((), {"user": 7, "session": None}) == f"{__name__}.orders:7,10"
+    )
+    assert keys.key((User(), 7, 20, User()), {}) == f"{__name__}.orders:7,20"
+
+
+@pytest.mark.parametrize(
+    ("template", "ignore", "message"),
+    [(None, "log", "must be a list"), (None, ["sesion"], "no such parameter"), ("{log}", ["log"], "uses it")],
+)
+def test_invalid_ignore_is_rejected(template: str | None, ignore: Any, message: str) -> None:
+    with pytest.raises(UsageError, match=message):
+        CallKeys(orders, template, (), ignore=ignore)
+
+
+def test_key_that_an_argument_error_suggests_has_all_parameters() -> None:
+    keys = CallKeys(orders, None, (), ignore=["session", "log"])
+    with pytest.raises(UsageError) as raised:
+        keys.key((None, User()), {})
+    assert f'key="{__name__}.orders:{{user.id}}:{{limit}}"' in str(raised.value)
+    with pytest.raises(UsageError, match=r'ignore=\["session", "log", "user"\]') as raised:
+        keys.key((None, object()), {})
+    assert "key=" not in str(raised.value)
+
+
+def test_key_that_is_suggested_for_a_method_separates_arguments_overrides_and_subclasses() -> None:
+    class Product:
+        id = 1
+
+        def price(self, quantity: int) -> None: ...
+
+    class Shipped(Product):
+        def price(self, quantity: int) -> None: ...
+
+    def suggested(method: Any) -> CallKeys:
+        with pytest.raises(UsageError) as raised:
+            CallKeys(method, None, ())
+        return CallKeys(method, str(raised.value).split('"')[1], ())
+
+    calls = list(itertools.product((Product(), Shipped()), (1, 2)))
+    assert len({suggested(kind.price).key(call, {}) for kind in (Product, Shipped) for call in calls}) == 8
+
+
+def test_batch_tag_must_not_have_a_placeholder() -> None:
+    with pytest.raises(UsageError, match="not a template"):
+        BatchKeys("", "user:{}", ["user:{}"])
+    assert BatchKeys("", "{{users}}:{}", ["{users}"]).identify(7)[0] == "{users}:7"
+
+
+def test_annotations_may_use_names_that_exist_only_for_type_checkers() -> None:
+    names: dict[str, Any] = {"__name__": "app"}
+    exec("def load(user: Missing): ...", names)
+    assert CallKeys(names["load"], None, ()).key((7,), {}) == "app.load:7"
