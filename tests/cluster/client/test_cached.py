@@ -106,7 +106,7 @@ def test_waiter_takes_over_the_load_when_the_loading_task_is_cancelled(
             results: list[list[int]] = []
             calls = 0
 
-            @cache.cached(ttl=60)
+            @cache.cached(ttl=60, ignore=["loading"])
             async def numbers() -> list[int]:
                 nonlocal calls
                 calls += 1

@@ -210,7 +210,7 @@ def test_async_near_cache_serves_and_invalidates_entries(address: tuple[str, int
                 values = iter(range(100))
 
                 # The tag's expiry is extended once per TTL, which invalidates the near-cache entries.
-                @cache.cached(ttl=365 * 86_400, tags=["all"])
+                @cache.cached(ttl=365 * 86_400, tags=["all"], ignore=["values"])
                 async def value(number: int) -> int:
                     return next(values)
 
