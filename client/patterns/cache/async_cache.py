@@ -72,7 +72,7 @@ class AsyncCached[**P, R](DecoratedFunction):
         if (lookup := self._lookup) is not None and self._cache.enabled:
             key, variant = self._identify(call_args, kwargs)
             results = self._results.codec or self._results.codec_for(call_args)
-            if (local_value := lookup(key, variant + results.fingerprint)) is not MISSING:
+            if (local_value := lookup(key, variant + results.local_variant)) is not MISSING:
                 self._cache.counts.hits += 1
                 self._site.counts.hits += 1
                 if process_loads:

@@ -123,7 +123,7 @@ class CacheRequest:
     @property
     def copy_variant(self) -> bytes:
         """Identifies the calls that may share a near cache's copy with this one."""
-        return self.tags.variant + self.results.fingerprint
+        return self.tags.variant + self.results.local_variant
 
     def depend_on(self, depends: tuple[Dependency, ...] | DependencySource) -> None:
         """Set the dependencies of a new request."""

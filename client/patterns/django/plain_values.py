@@ -40,6 +40,7 @@ from pycluster.client.patterns.values.envelope import (
     MAGIC,
     Entry,
     fresh_until_of,
+    has_fingerprint,
     is_multipart,
     pack_envelope,
     parse_envelope,
@@ -350,7 +351,9 @@ class PlainValues:
         if value is MISSING:
             return False
         ttl_ms = None if ttl_ms == -1 else max(0, ttl_ms)
-        moved = raw if self._is_plain(raw) else self.encode(value, stored_tags(raw))
+        # A loader's result must keep its fingerprint and its classes, which `value` may lack.
+        is_unchanged = self._is_plain(raw) or has_fingerprint(raw)
+        moved = raw if is_unchanged else self.encode(value, stored_tags(raw))
         yield from self.set({new_key: _Encoded(moved)}, ttl_ms)
         try:
             yield Send(Request(("UNLINK", key), key, WRITE))

@@ -2,6 +2,7 @@
 
 import dataclasses
 import enum
+import functools
 import hashlib
 import inspect
 import sys
@@ -15,6 +16,7 @@ from pycluster.client.patterns.values.annotations import (
     alias_value,
     attempt,
     field_types,
+    return_type,
     type_variable_limits,
 )
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
@@ -24,6 +26,7 @@ BASE_TYPES: Final = (str, int, float, bytes, tuple)
 """The built-in types whose subclasses can be built without their own constructor."""
 _STRUCTURAL_MODULES: Final = frozenset({"builtins", "typing", "collections.abc", "abc"})
 """The classes of these modules only give a result its structure. They do not admit their subclasses."""
+_URL_BASES: Final = ("pydantic.networks._BaseUrl", "pydantic.networks._BaseMultiHostUrl")
 _PICKLE_HOOKS: Final = ("__getstate__", "__reduce__", "__reduce_ex__")
 _PORTABLE_PICKLE_HOOKS: Final = ("object.", "ObjectId.")
 
@@ -95,6 +98,8 @@ class AnnotatedClasses:
         outer, self._expanding = self._expanding, set()
         fields = [f"{field}:{self._describe(hint, is_required)}" for field, hint in _fields_of(kind).items()]
         fields += map(self._describe, _type_arguments(kind))
+        if is_declared:
+            fields += [f"{field}:{self._describe(hint)}" for field, hint in _cached_properties(kind).items()]
         self._expanding = outer
         self.definitions[kind] = f"{name}({','.join([*fields, *sorted(slots_of(kind))])})"
         return name
@@ -110,9 +115,7 @@ def class_tag(kind: type) -> str:
     if issubclass(kind, enum.Enum):
         category = "enum"
     else:
-        is_url = any(base.__module__ == "pydantic.networks" for base in kind.__mro__) and "_url" in slots_of(
-            kind
-        )
+        is_url = any(qualified_name(base) in _URL_BASES for base in kind.__mro__)
         category = "wrapper" if is_url or getattr(kind, "__pydantic_root_model__", False) else "object"
     return f"{category}:{kind.__name__}:{AnnotatedClasses(kind).digest(qualified_name(kind))}"
 
@@ -184,7 +187,9 @@ def _is_typed_dict(kind: type) -> bool:
 
 
 def _is_orm_row(kind: type) -> bool:
-    return hasattr(kind, "_sa_class_manager") or (hasattr(kind, "_meta") and hasattr(kind, "save"))
+    """Recognize the models of SQLAlchemy and SQLModel, and those of Django and the ORMs that follow it."""
+    is_active_record = hasattr(kind, "_meta") and hasattr(kind, "save") and not _has_declared_fields(kind)
+    return is_active_record or hasattr(kind, "_sa_class_manager")
 
 
 def _fields_of(kind: Any) -> dict[str, Any]:
@@ -195,7 +200,10 @@ def _fields_of(kind: Any) -> dict[str, Any]:
         return {}
     hints = field_types(kind)
     if is_model(kind):
-        others = [*kind.__private_attributes__, *getattr(kind, "__sqlmodel_relationships__", ())]
+        others = [
+            *getattr(kind, "__private_attributes__", ()),
+            *getattr(kind, "__sqlmodel_relationships__", ()),
+        ]
         if kind.model_config.get("extra") == "allow":
             others.append("__pydantic_extra__")
         return model_fields(kind) | {name: hints.get(name, Any) for name in others}
@@ -210,6 +218,14 @@ def _fields_of(kind: Any) -> dict[str, Any]:
         names = [name for name, hint in hints.items() if typing.get_origin(hint) is not typing.ClassVar]
     assigned = {name for base in kind.__mro__ for name in vars(base).get("__static_attributes__", ())}
     return {name: hints.get(name, Any) for name in (*names, *sorted(assigned))} | _columns_of(kind)
+
+
+def _cached_properties(kind: type) -> dict[str, Any]:
+    """Return the types of the properties whose values become part of an instance's state."""
+    members = {name: one for base in reversed(kind.__mro__) for name, one in vars(base).items()}
+    return {
+        name: return_type(one.func) for name, one in members.items() if type(one) is functools.cached_property
+    }
 
 
 def _columns_of(kind: Any) -> dict[str, str]:

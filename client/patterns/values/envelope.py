@@ -240,6 +240,11 @@ def is_multipart(start: bytes) -> bool:
     return len(start) > 2 and start[0] == MAGIC and bool(start[2] & FLAG_MULTIPART)
 
 
+def has_fingerprint(start: bytes) -> bool:
+    """Return whether an envelope's first three bytes indicate a result with a fingerprint."""
+    return len(start) > 2 and start[0] == MAGIC and bool(start[2] & FLAG_FINGERPRINT)
+
+
 def fresh_until_of(start: bytes) -> int | None:
     """Return ``fresh_until_ms`` from the first bytes of a string, or None if it is not an envelope."""
     if len(start) < HEADER_BYTES or start[0] != MAGIC:

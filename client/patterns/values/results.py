@@ -52,6 +52,8 @@ class ResultCodec:
     Attributes:
         fingerprint: What every result must have, or b"" if there are no classes and no version.
         version_fingerprint: The same for the version alone, which is all that an exception depends on.
+        local_variant: Identifies the codecs that decode alike in this process. A reloaded module has new
+            classes with the same fingerprint.
     """
 
     def __init__(self, hint: Any = Any, version: str | None = None) -> None:
@@ -60,6 +62,9 @@ class ResultCodec:
         self._has_classes, self._digest = bool(annotated.definitions), annotated.digest(*versions).encode()
         self.fingerprint = self._digest if self._has_classes or versions else b""
         self.version_fingerprint = digest_of(versions).encode() if versions else b""
+        self.local_variant = self.fingerprint + b"".join(
+            sorted(b" %x" % id(one) for one in annotated.definitions)
+        )
         classes = ClassTable(annotated.definitions)
         self._writers: Memo[tuple[bool, bool], StateWriter] = Memo(
             lambda mode: StateWriter(classes, has_bytes=mode[0], is_exact=mode[1])

@@ -18,6 +18,7 @@ from pycluster.client.patterns.values.state_tags import (
     COLUMNS,
     COUNT,
     DICTS,
+    LISTS,
     MODEL_SLOTS,
     NAMES,
     PARTS,
@@ -38,8 +39,8 @@ def exact_reader(classes: ClassTable) -> Read:
     """Return the hook that restores each object. It raises OutdatedResultError for an unknown class."""
 
     def reader_for(tag: str) -> Read:
-        if tag == DICTS:
-            return _read_dicts
+        if tag in _TABLE_READERS:
+            return _TABLE_READERS[tag]
         if tag == SETS:
             return functools.partial(_read_copies, set)
         if tag in FORMS:
@@ -63,8 +64,8 @@ def plain_reader(native: frozenset[str]) -> Read:
     def read(node: Node) -> Any:
         if (tag := node.pop(TAG, None)) is None:
             return node
-        if tag == DICTS:
-            return _read_dicts(node)
+        if tag in _TABLE_READERS:
+            return _TABLE_READERS[tag](node)
         if tag == SETS:
             return _read_copies(set if "builtins.set" in native else list, node)
         if tag in FORMS:
@@ -85,6 +86,13 @@ def _parts_reader(build: Build) -> Read:
 
 def _read_dicts(node: Node) -> list[Node]:
     return list(map(dict, map(zip, repeat(node[NAMES]), zip(*node[COLUMNS], strict=True))))
+
+
+def _read_lists(node: Node) -> list[list[Any]]:
+    return list(map(list, zip(*node[COLUMNS], strict=True)))
+
+
+_TABLE_READERS: Final[dict[str, Read]] = {DICTS: _read_dicts, LISTS: _read_lists}
 
 
 def _read_copies(kind: Any, node: Node) -> list[Any]:

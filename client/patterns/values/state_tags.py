@@ -1,10 +1,10 @@
 """The keys that mark the nodes of a stored result, and the table of the classes that they may name."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.values.classes import class_tag, refusal_reason
+from pycluster.client.patterns.values.classes import AnnotatedClasses, class_tag, refusal_reason
 
 TAG: Final = "$"
 PARTS: Final = "$parts"
@@ -15,6 +15,7 @@ BASE: Final = "$base"
 COUNT: Final = "$count"
 
 DICTS: Final = "dicts"
+LISTS: Final = "lists"
 SETS: Final = "sets"
 
 MODEL_SLOTS: Final = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
@@ -40,7 +41,9 @@ class Memo[K, V](dict[K, V]):
 
 
 class ClassTable:
-    """The classes that a function's results may contain: those of its annotation, and their subclasses.
+    """The classes that a function's results may contain.
+
+    These are the classes of its annotation, their subclasses, and the classes in the fields of a subclass.
 
     Attributes:
         tags: The tag of each class that a result has contained so far.
@@ -53,7 +56,7 @@ class ClassTable:
 
     def admits(self, kind: type) -> bool:
         """Return whether the class may appear."""
-        return not self._annotated.isdisjoint(kind.__mro__)
+        return any(kind in classes for classes in self._generations())
 
     def register(self, tag: str, kind: type) -> bool:
         """Record the tag of a class. Return False if it belongs to another class."""
@@ -64,13 +67,26 @@ class ClassTable:
 
     def find(self, tag: str) -> type:
         """Return the class with this tag, without importing anything. Raises OutdatedResultError."""
-        if tag not in self._by_tag:
-            name, found, pending = tag.partition(":")[2].rpartition(":")[0], set[type](), [*self._annotated]
+        if tag in self._by_tag:
+            return self._by_tag[tag]
+        name = tag.partition(":")[2].rpartition(":")[0]
+        for classes in self._generations():
+            match [one for one in classes if one.__name__ == name and class_tag(one) == tag]:
+                case [kind] if refusal_reason(kind) is None:
+                    self.register(tag, kind)
+                    return kind
+        raise OutdatedResultError
+
+    def _generations(self) -> Iterator[set[type]]:
+        """Yield the admitted classes that exist now, starting with those whose search costs least."""
+        seen, named = set[type](), set(self._annotated)
+        while named:
+            yield named
+            subclasses, pending = set[type](), list(named)
             while pending:
-                pending += type.__subclasses__(kind := pending.pop())
-                if kind.__name__ == name and class_tag(kind) == tag and refusal_reason(kind) is None:
-                    found.add(kind)
-            if len(found) != 1:
-                raise OutdatedResultError
-            self.register(tag, *found)
-        return self._by_tag[tag]
+                found = set(type.__subclasses__(pending.pop())) - subclasses - named - seen
+                subclasses |= found
+                pending += found
+            yield subclasses
+            seen |= named | subclasses
+            named = {one for kind in subclasses for one in AnnotatedClasses(kind).definitions} - seen

@@ -33,6 +33,7 @@ from pycluster.client.patterns.values.state_tags import (
     COLUMNS,
     COUNT,
     DICTS,
+    LISTS,
     MODEL_SLOTS,
     NAMES,
     PARTS,
@@ -109,8 +110,7 @@ class StateWriter:
             return self._write_datetime
         if name is not None:
             return lambda one: self._write_parts(name, one)
-        is_admitted, reason = self._classes.admits(kind), refusal_reason(kind)
-        if is_admitted and reason is None:
+        if (reason := refusal_reason(kind)) is None and self._classes.admits(kind):
             if not self._classes.register(tag := class_tag(kind), kind):
                 raise RefusedTypeError(kind, "has the name of another class")
             return _enum_writer(tag, kind) if issubclass(kind, enum.Enum) else self._object_writer(tag, kind)
@@ -171,7 +171,7 @@ class StateWriter:
     def _columns(self, kind: type, items: list[Any]) -> Any:
         """Return the tree of a list of one type, or None if its items must be converted one by one."""
         if kind is list:
-            return items if self._scalars.issuperset(map(type, chain.from_iterable(items))) else None
+            return self._list_columns(items)
         if kind is dict:
             return self._dict_columns(items)
         if kind is set and _TEXT_TYPE.issuperset(map(type, chain.from_iterable(items))):
@@ -186,6 +186,13 @@ class StateWriter:
         self.write(items[0])  # checks and registers the class
         tag = self._classes.tags.get(kind)
         return None if tag is None or issubclass(kind, enum.Enum) else self._object_columns(tag, kind, items)
+
+    def _list_columns(self, items: list[list[Any]]) -> Any:
+        if self._scalars.issuperset(map(type, chain.from_iterable(items))):
+            return items
+        if len(set(map(len, items))) > 1:
+            return None
+        return {TAG: LISTS, COLUMNS: list(map(self._write_list, map(list, zip(*items, strict=True))))}
 
     def _dict_columns(self, items: list[dict[Any, Any]]) -> Any:
         if len(set(map(tuple, items))) > 1 or set(map(type, chain.from_iterable(items))) != _TEXT_TYPE:
@@ -262,7 +269,7 @@ def _base_converter(kind: type) -> Write | None:
 
 def _children(value: Any) -> Iterator[tuple[str, Any]]:
     """Yield the parts of a value, each with the expression that selects it."""
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         yield from ((".keys()", key) for key in value)
         yield from ((f"[{key!r}]", item) for key, item in value.items())
     elif (isinstance(value, Collection) and form_name(type(value))) or isinstance(value, list | tuple):

@@ -233,8 +233,8 @@ def test_unserializable_result_raises_an_error_that_carries_the_value(address: t
     with Cluster(*address) as cluster:
         cache = Cache(cluster)
         with pytest.raises(SerializationError, match="set cannot be cached") as caught:
-            cache.get_or_load("set", lambda: {1}, 60)
-        assert caught.value.value == {1}
+            cache.get_or_load("set", lambda: {print}, 60)
+        assert caught.value.value == {print}
         assert cache.get_or_load("set", lambda: [1], 60) == [1]  # the load lock was released
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 from typing import TYPE_CHECKING, Self
+from unittest import mock
 
 import pydantic
 import pytest
@@ -107,8 +108,8 @@ def test_unresolvable_parameter_annotation_does_not_hide_the_result_type(cache: 
 
 def test_unresolvable_result_type_allows_only_plain_values(cache: Cache) -> None:
     @cache.cached(ttl=60, key="plain:{plain}")
-    def load(plain: bool) -> Connection | list[int] | set[int]:
-        return [1] if plain else {1}
+    def load(plain: bool) -> Connection | list[int]:
+        return [1] if plain else mock.Mock()
 
     assert_cached(cache, lambda: load(True), [1])
     with pytest.raises(SerializationError):

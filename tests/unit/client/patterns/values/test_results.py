@@ -3,6 +3,7 @@
 import datetime
 import decimal
 import enum
+import functools
 import http
 import json
 import re
@@ -165,6 +166,11 @@ class Account:
     token: Any
 
 
+@dataclass
+class Member(Account):
+    home: Planet
+
+
 class Login(pydantic.BaseModel):
     password: pydantic.SecretStr
 
@@ -178,10 +184,19 @@ class Customer(Base):
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
 
 
+@dataclass
+class Sale:
+    @functools.cached_property
+    def colour(self) -> Colour:
+        return Colour.RED
+
+
 type Tree = User | list[Tree]
 
 ITEM = Item(name="tea", origin=NUMBER)  # type: ignore[call-arg]
 ITEM._day = DAY
+SALE = Sale()
+SALE.colour = Colour.RED
 SITE = Site.model_validate(
     {
         "url": "https://example.com/a?b",
@@ -241,6 +256,9 @@ def store(hint: Any, value: Any, serializer: Serializer = JSON) -> Entry:
         (UserPage, UserPage([ADA])),
         (Team, {"lead": ADA, "parts": [{"lead": ADA}]}),
         (Item, ITEM),
+        (Account, Member(None, Planet.EARTH)),
+        (Sale, SALE),
+        (Any, frozendict(a=(1, DAY))),
         (Site, SITE),
         (Batch[User], Batch[User](items=[ADA])),
         (Batch[User], Batch(items=[ADA])),
