@@ -4,14 +4,13 @@ A node counts a read as a hit if the key exists. The Python client's caches can 
 with tags or dependencies may have been invalidated, and a value that outlives its `ttl` may need a refresh.
 """
 
+import struct
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
 import trio
 
-from pycluster.client.patterns.errors import UnreadableValueError
-from pycluster.client.patterns.values.envelope import HEADER_BYTES, LoadLock, parse_envelope
 from pycluster.runtime import clock
 from pycluster.supervisor.metrics.usage.node_sampler import Row
 from pycluster.supervisor.metrics.usage.patterns import OTHER_KEYS, PatternMatcher
@@ -23,6 +22,14 @@ KEYS_PER_PATTERN = 8
 """The number of recently read keys that are examined for each pattern on each primary."""
 CLOCK_SKEW_MS_MAX = 1_000
 
+# The format of client/patterns/values/envelope.py, which the supervisor does not import.
+_HEADER = struct.Struct(">2xBxQ4xH")
+"""The flags, the time until which the value is fresh, and the length of the tag list."""
+_VALUE_START = b"\xfc\x01"
+_LOAD_LOCK_START = _VALUE_START + b"\0l"
+_FLAG_FINGERPRINT = 128
+_FINGERPRINT_LINE_BYTES = 34
+
 # ARGV holds each key's database and its name in hexadecimal.
 # Unlike a plain GETRANGE, a script's reads do not enter the samples of a later report.
 _READ_STARTS = f"""#!lua flags=no-writes,allow-cross-slot-keys
@@ -30,7 +37,7 @@ local found = {{}}
 for index = 1, #ARGV, 2 do
   local key = ARGV[index + 1]:gsub('..', function(hex) return string.char(tonumber(hex, 16)) end)
   redis.pcall('SELECT', ARGV[index])
-  local start = redis.pcall('GETRANGE', key, 0, {HEADER_BYTES})
+  local start = redis.pcall('GETRANGE', key, 0, {_HEADER.size - 1})
   found[#found + 1] = type(start) == 'string' and {{start, redis.call('PTTL', key)}} or {{'', -2}}
 end
 return found
@@ -71,15 +78,13 @@ def is_checked_by_client(starts: Sequence[StoredStart], now_ms: int) -> bool:
     """Return whether a client may reject or refresh values that are like these."""
     has_value = has_lock = False
     for raw, ttl_ms in starts:
-        try:
-            stored = parse_envelope(raw)
-        except UnreadableValueError:
-            continue
-        if isinstance(stored, LoadLock):
+        if raw.startswith(_LOAD_LOCK_START):
             has_lock = True
-        elif stored.tags or now_ms + ttl_ms > stored.fresh_until_ms + CLOCK_SKEW_MS_MAX:
-            return True
-        else:
+        elif raw.startswith(_VALUE_START) and len(raw) >= _HEADER.size:
+            flags, fresh_until_ms, list_bytes = _HEADER.unpack_from(raw)
+            has_tags = list_bytes > (_FINGERPRINT_LINE_BYTES if flags & _FLAG_FINGERPRINT else 0)
+            if has_tags or now_ms + ttl_ms > fresh_until_ms + CLOCK_SKEW_MS_MAX:
+                return True
             has_value = True
     return has_lock and not has_value
 
@@ -101,9 +106,9 @@ def _read_starts_command(keys: set[tuple[int, str]]) -> Command:
 
 
 def _parse_starts(replies: Replies) -> list[list[StoredStart]]:
-    if errors := [reply for reply in replies.values() if not isinstance(reply, list)]:
-        raise ProbeError(str(errors[0]))
-    return [
-        [StoredStart(start.encode(errors="surrogateescape"), ttl_ms) for start, ttl_ms in reply]
-        for reply in replies.values()
-    ]
+    starts = []
+    for reply in replies.values():
+        if not isinstance(reply, list):
+            raise ProbeError(str(reply))
+        starts.append([StoredStart(raw.encode(errors="surrogateescape"), ttl_ms) for raw, ttl_ms in reply])
+    return starts
