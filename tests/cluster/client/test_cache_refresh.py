@@ -74,7 +74,7 @@ def test_other_callers_get_the_cached_value_during_a_refresh(cache: Cache) -> No
 
     cache.set("value", "old", 60)
     with ThreadPoolExecutor(1) as pool:
-        refreshing = pool.submit(cache.get_or_load, "value", slow, **DUE)
+        refreshing = pool.submit(lambda: cache.get_or_load("value", slow, **DUE))
         started.wait()
         during = cache.get_or_load("value", slow, **DUE)
         finish.set()

@@ -100,7 +100,7 @@ def test_clear_needs_keys_with_a_fixed_prefix(cache: Cache) -> None:
 def test_clear_evicts_the_local_copies(address: tuple[str, int]) -> None:
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0) as near:
         function = Cache(cluster, prefix="cleared near:", near=near).cached(60)(version)
-        wait_until(lambda: function(1) == 0 and len(near), "a local copy")
+        wait_until(lambda: function(1) == 0 and len(near) > 0, "a local copy")
         hits = function.counts.hits
         assert (function(1), function.counts.hits) == (0, hits + 1)
         DATABASE["version"] = 1

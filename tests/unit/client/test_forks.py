@@ -18,6 +18,7 @@ RESET_LOCKS = {
     "connections/gevent_support.py",  # likewise
     "forks.py",
     "patterns/database/installation.py",
+    "patterns/cache/counts.py",
     "patterns/django/clients.py",
     "patterns/freshness/commits.py",
     "patterns/near/state.py",

@@ -74,7 +74,7 @@ def test_memoized_requests_do_not_confuse_equal_or_mutated_arguments() -> None:
     def find(connection: object, value: Any, group: Any = "a") -> None: ...
 
     def names(*args: Any, **kwargs: Any) -> tuple[str, ...]:
-        request = find._cached.request_for((object(), *args), kwargs)
+        request = find._site.request_for((object(), *args), kwargs)
         return request.key, *request.tags.names
 
     for _ in range(2):
@@ -91,7 +91,7 @@ def test_memoized_requests_do_not_confuse_equal_or_mutated_arguments() -> None:
 
 
 def test_memoized_requests_are_bounded() -> None:
-    site = price._cached
+    site = price._site
     assert site.request_for((1,), {}) is site.request_for((), {"product": 1})
     assert site.request_for(("x" * 1_000,), {}) is not site.request_for(("x" * 1_000,), {})
     for product in range(2 * MEMOIZED_REQUESTS_MAX):
