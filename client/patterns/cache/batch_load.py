@@ -13,7 +13,7 @@ import attrs
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
 from pycluster.client.patterns.cache.holders import running_loader
-from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, RENEWAL_INTERVAL_MS, Claim, holder_count
+from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, Claim, holder_count
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.read_through import ReadThrough
@@ -23,7 +23,6 @@ from pycluster.client.patterns.cache.verification import HitVerifier, Results, v
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
-    Renewal,
     Sleep,
     Steps,
 )
@@ -288,13 +287,11 @@ class BatchLoad:
         self, names: Sequence[Any], led: dict[Any, InFlightLoad], claims: dict[Any, Claim], tags: bytes
     ) -> Steps[None]:
         """Call the loader, store its results and pass them to the waiters."""
-        first, cas = self.requests[names[0]], self.read_through.load_locks.cas
+        first = self.requests[names[0]]
         flights = {name: led[name] for name in names if name in led}
-
-        def renew() -> Steps[list[bool]]:
-            locks = [one for one in claims.values() if one.token]
-            return cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_TTL_MS) for one in locks])
-
+        renewal = self.read_through.load_locks.make_batch_renewal(
+            [*claims.values()], first.policy.load_timeout_ms
+        )
         started_us, swaps, encoded = clock.monotonic_us(), dict[Any, Swap](), dict[Any, Entry]()
         for flight in flights.values():
             flight.loaded_at = self.read_through.flights.tick()
@@ -304,7 +301,7 @@ class BatchLoad:
             try:
                 with running_loader():
                     loaded: Mapping[Any, Any] = yield CallLoader(
-                        first.key, first.policy.cancel_after_ms, Renewal(renew, RENEWAL_INTERVAL_MS)
+                        first.key, first.policy.cancel_after_ms, renewal
                     )
             finally:
                 _active_flights.set(outer)

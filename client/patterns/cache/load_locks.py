@@ -171,6 +171,21 @@ class LoadLocks:
 
         return Renewal(renew, max(1, fresh_ms // 2))
 
+    def make_batch_renewal(self, claims: Sequence[Claim], fresh_ms: int) -> Renewal:
+        """Like :meth:`make_renewal`, for claims that are either all locks or all old values."""
+        if all(one.token for one in claims):
+            return Renewal(
+                lambda: self.cas.swap_many([Swap(one.key, one.raw, one.raw, LOCK_TTL_MS) for one in claims]),
+                RENEWAL_INTERVAL_MS,
+            )
+
+        def renew() -> Steps[None]:
+            marked = yield from self.mark_fresh_many([(one.key, one.raw, fresh_ms) for one in claims])
+            for claim, renewed in zip(claims, marked, strict=True):
+                claim.raw = (renewed or claim).raw
+
+        return Renewal(renew, max(1, fresh_ms // 2))
+
     def remaining_lease_ms(self, key: str, load_lock: LoadLock) -> Steps[int]:
         """Return the time that remains for the holder to renew the lock, or 0 if the holder is considered
         dead.

@@ -9,6 +9,7 @@ from typing import Any
 
 import anyio
 import pytest
+from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, SerializationError
@@ -177,13 +178,15 @@ def test_get_or_load_many_serves_old_values_if_the_refresh_fails(address: tuple[
             return dict.fromkeys(numbers, answer)
 
         def values(ttl: float, ahead: float = 0) -> dict[int, int]:
-            return cache.get_or_load_many([1, 2], load, ttl, stale=60, early=0, refresh_ahead=ahead)
+            return cache.get_or_load_many(
+                [1, 2], load, ttl, stale=60, early=0, refresh_ahead=ahead, load_timeout=0.3
+            )
 
         assert values(30) == {1: 1, 2: 1}
         assert values(30) == {1: 1, 2: 1}
         assert values(60, ahead=50) == {1: 1, 2: 1}  # the loader fails; the old values keep their TTL
         assert 60_000 < cluster.pttl("stale:1") <= 90_000
-        assert values(60, ahead=50) == {1: 2, 2: 2}
+        wait_until(lambda: values(60, ahead=50) == {1: 2, 2: 2}, "the refresh to be retried")
         assert 90_000 < cluster.pttl("stale:1") <= 120_000
         assert values(60, ahead=50) == {1: 2, 2: 2}
 

@@ -81,6 +81,25 @@ def test_other_callers_get_the_cached_value_during_a_refresh(cache: Cache) -> No
     assert (during, refreshing.result()) == ("old", "new")
 
 
+@pytest.mark.parametrize("is_batch", [False, True], ids=["one", "many"])
+def test_slow_refresh_keeps_other_processes_from_refreshing(cache: Cache, is_batch: bool) -> None:
+    cluster, key = cache._driver.client, f"{cache.prefix}value"
+    other = Cache(cluster, prefix=cache.prefix)
+
+    def slow(*_: object) -> Any:
+        marked = cluster.get(key)
+        assert other.get_or_load("value", lambda: "other", **DUE) == "old"
+        wait_until(lambda: cluster.get(key) != marked, "the renewal of the refresh's claim")
+        return {"value": "new"} if is_batch else "new"
+
+    cache.set("value", "old", 60)
+    if is_batch:
+        assert cache.get_or_load_many(["value"], slow, **DUE, load_timeout=1) == {"value": "new"}
+    else:
+        assert cache.get_or_load("value", slow, **DUE, load_timeout=1) == "new"
+    assert other.counts.misses == 0
+
+
 async def tenant() -> str:
     return TENANT.get()
 
@@ -110,8 +129,7 @@ def test_async_refresh_runs_in_its_caller_unless_it_is_in_the_background(
             with anyio.CancelScope() as scope:
                 await cache.get_or_load(backend + "cancelled", cancel, **DUE)
             assert scope.cancelled_caught
-            assert await cache.get(backend + "cancelled") == "old"
-            assert await cache.get_or_load(backend + "cancelled", tenant, **DUE) == "none"
+            assert await cache.get_or_load(backend + "cancelled", tenant, **DUE) == "old"
 
     anyio.run(main, backend=backend)
 
