@@ -30,7 +30,7 @@ cache, loads = Cache(Cluster("127.0.0.1", int(CACHE_PORT), timeout_s=60), prefix
 
 
 def database():
-    (db := Database(cache, NAME, max_lag=300)).sync()
+    (db := Database(cache, NAME, max_lag=300, keys_identify_tenant=True)).sync()
     return db
 
 
@@ -205,7 +205,11 @@ def lowest_versions(django_driver):
         async with AsyncCluster("127.0.0.1", int(CACHE_PORT), timeout_s=60) as client:
             cache = AsyncCache(client, prefix=NAME)
 
-            @cache.cached(600, key=uuid.uuid4().hex, depends=Database(cache, NAME, max_lag=300))
+            @cache.cached(
+                600,
+                key=uuid.uuid4().hex,
+                depends=Database(cache, NAME, max_lag=300, keys_identify_tenant=True),
+            )
             async def counter():
                 async with engine.connect() as one:
                     return [uuid.uuid4().hex, await one.scalar(sa.text(COUNTER))]

@@ -36,7 +36,7 @@ port, name, url, dsn = sys.argv[1:]
 engine, loads = sa.create_engine(url), []
 {before}
 cache = Cache(Cluster("127.0.0.1", int(port), timeout_s=60), prefix=name)
-db = Database(cache, name, max_lag=600)
+db = Database(cache, name, max_lag=600, keys_identify_tenant=True)
 
 @cache.cached(600, key="{key}", depends=db)
 def value():
@@ -167,7 +167,7 @@ def test_asyncpg_is_tracked_only_through_the_orm(shop, cache_cluster, caplog):
             pool.acquire() as direct,
         ):
             cache = AsyncCache(client, prefix=shop.cache.prefix)
-            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
+            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S, keys_identify_tenant=True)
 
             def cached(read):
                 reads = CountedReads()

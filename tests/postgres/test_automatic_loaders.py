@@ -140,7 +140,7 @@ def test_async_loader_is_tracked(shop, cache_cluster, source):
 
         async with AsyncCluster(*cache_cluster.address) as client:
             cache, reads = AsyncCache(client, prefix=shop.cache.prefix), CountedReads()
-            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
+            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S, keys_identify_tenant=True)
 
             @cache.cached(600, key=f"value:{next(shop.numbers)}", depends=db)
             async def value():
@@ -166,7 +166,7 @@ def test_blocking_query_in_the_event_loop_is_in_doubt(shop, cache_cluster, caplo
     async def main():
         async with AsyncCluster(*cache_cluster.address) as client:
             cache = AsyncCache(client, prefix=shop.cache.prefix)
-            db = Database(cache, shop.database.name)
+            db = Database(cache, shop.database.name, keys_identify_tenant=True)
             await cache.get_or_load("blocking", load, 600, depends=db)  # see `Shop`
             return await cache.get_or_load("blocking", load, 600, depends=db)
 

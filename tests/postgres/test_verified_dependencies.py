@@ -18,7 +18,7 @@ from pycluster.client.patterns.values.comparison import has_same_content
 def verified(shop, request):
     """A cache that verifies every hit, and a decorator whose functions depend on the counters."""
     cache = Cache(shop.database.client, prefix=f"{request.node.name}:", verify_hits=1)
-    db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
+    db = Database(cache, shop.database.name, max_lag=MAX_LAG_S, keys_identify_tenant=True)
     depends = db if request.param == "automatic" else [db.rows("public.counters")]
     return cache, cache.cached(600, key="value", depends=depends)
 

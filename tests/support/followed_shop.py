@@ -60,7 +60,7 @@ class Shop:
         self.database, self.numbers = database, itertools.count(1)
         self.follower = database.follow(args=("--schema=public", "--schema=tenant")).process.pid
         self.cache = Cache(database.client, prefix=f"{database.name}:")
-        self.db = Database(self.cache, database.name, max_lag=MAX_LAG_S)
+        self.db = Database(self.cache, database.name, max_lag=MAX_LAG_S, keys_identify_tenant=True)
         self.connection = self.connect()
         self.engine = sa.create_engine(self.url("psycopg"))
         self.cached(COUNTER).warm()  # with several databases, a process's first call is not stored
