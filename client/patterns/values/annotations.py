@@ -78,7 +78,9 @@ def alias_value(alias: Any) -> Any:
 def type_variable_limits(variable: typing.TypeVar) -> tuple[Any, ...]:
     """Evaluate the bound, the constraints and the default of a type variable."""
     module = getattr(sys.modules.get(variable.__module__), "__dict__", {})
-    limits = attempt(lambda: (variable.__bound__, *variable.__constraints__, variable.__default__), ())
+    limits = attempt(
+        lambda: [variable.__bound__, *variable.__constraints__, variable.__default__], list[Any]()
+    )
     return tuple(_evaluate(one, module, {}) for one in limits if one not in (None, typing.NoDefault))
 
 

@@ -22,7 +22,7 @@ from pycluster.client.patterns.values.annotations import (
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
 
 SCALAR_TYPES: Final = frozenset({str, int, float, bool, types.NoneType})
-BASE_TYPES: Final = (str, int, float, bytes, tuple)
+_BASE_TYPES: Final = (str, int, float, bytes, tuple)
 """The built-in types whose subclasses can be built without their own constructor."""
 _STRUCTURAL_MODULES: Final = frozenset({"builtins", "typing", "collections.abc", "abc"})
 """The classes of these modules only give a result its structure. They do not admit their subclasses."""
@@ -131,12 +131,12 @@ def refusal_reason(kind: type) -> str | None:
     if hasattr(kind, "__del__"):
         return "has a finalizer"
     try:
-        base_type(kind).__new__(kind)
+        allocator(kind)(kind)
     except TypeError:
         return "has state outside its attributes"
     if _has_declared_fields(kind) or base_type(kind) is not object:
         return None
-    if kind.__eq__ is object.__eq__:  # type: ignore[comparison-overlap]
+    if kind.__eq__ is object.__eq__:
         return "is compared by identity"
     hooks = [getattr(getattr(kind, name), "__qualname__", "") for name in _PICKLE_HOOKS]
     return (
@@ -145,8 +145,13 @@ def refusal_reason(kind: type) -> str | None:
 
 
 def base_type(kind: type) -> Any:
-    """Return the member of :data:`BASE_TYPES` that a class derives from, or ``object``."""
-    return next((base for base in BASE_TYPES if issubclass(kind, base)), object)
+    """Return the member of ``_BASE_TYPES`` that a class derives from, or ``object``."""
+    return next((base for base in _BASE_TYPES if issubclass(kind, base)), object)
+
+
+def allocator(kind: type) -> Any:
+    """Return the built-in ``__new__`` that creates an instance without running the class's own code."""
+    return BaseException.__new__ if issubclass(kind, BaseException) else base_type(kind).__new__
 
 
 def is_model(kind: type) -> bool:
@@ -163,13 +168,14 @@ def model_fields(kind: Any) -> dict[str, Any]:
 
 
 def slots_of(kind: type) -> dict[str, Any]:
-    """Return the descriptor of each slot of a class and its bases."""
-    return {
+    """Return the descriptor of each slot of a class and its bases. An exception's ``args`` count as one."""
+    slots = {
         name: one
         for base in reversed(kind.__mro__)
         for name, one in vars(base).items()
         if type(one) is types.MemberDescriptorType and one.__objclass__ is base and name == one.__name__
     }
+    return slots | {"args": vars(BaseException)["args"]} if issubclass(kind, BaseException) else slots
 
 
 def _has_declared_fields(kind: type) -> bool:

@@ -42,7 +42,7 @@ RECEIVER_CLASSES_MAX: Final = 64
 _JSON_CODE: Final = JSON.code[0]
 _MSGPACK_CODE: Final = MSGPACK.code[0]
 _STATE_CODES: Final = (_JSON_CODE, _MSGPACK_CODE)
-_REMEDY: Final = 'return other types, or set the cache option serializer to "pickle"'
+_REMEDY: Final = 'to cache it as it is, set the cache option serializer to "pickle"'
 _encode_json: Final = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 
 

@@ -80,7 +80,7 @@ class JsonSerializer:
 
 _encode_json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 _scan_json: Final = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
-_JSON_SCALAR_TYPES: Final = frozenset({str, int, float, bool, type(None)})
+_JSON_SCALAR_TYPES: Final[frozenset[type]] = frozenset({str, int, float, bool, type(None)})
 _TEXT_TYPE: Final = frozenset({str})
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from itertools import repeat
 from typing import Any, Final
 
-from pycluster.client.patterns.values.classes import base_type, is_model, model_fields, slots_of
+from pycluster.client.patterns.values.classes import allocator, base_type, is_model, model_fields, slots_of
 from pycluster.client.patterns.values.library_types import FORMS, SIMPLE_DATETIME, Build, builder_for
 from pycluster.client.patterns.values.state_tags import (
     BASE,
@@ -101,7 +101,7 @@ def _read_copies(kind: Any, node: Node) -> list[Any]:
 
 def _object_reader(kind: type) -> Read:
     base, setters = base_type(kind), {name: slot.__set__ for name, slot in slots_of(kind).items()}
-    new, fields = base.__new__, set(model_fields(kind)) if is_model(kind) else None
+    new, fields = allocator(kind), set(model_fields(kind)) if is_model(kind) else None
     set_fields, set_extra, set_private = (setters.get(name, _set_attribute) for name in MODEL_SLOTS)
 
     def read_many(node: Node) -> list[Any]:
@@ -158,5 +158,5 @@ def _plain_object(tag: str, state: Node, slots: Node) -> Any:
     if BASE in state:
         return state[BASE]
     attributes = state | slots | (slots.get("__pydantic_extra__") or {})
-    plain = {name: one for name, one in attributes.items() if not name.startswith(("__pydantic_", "_attrs_"))}
+    plain = {name: one for name, one in attributes.items() if not name.startswith(("__", "_attrs_"))}
     return next(iter(plain.values()), None) if tag.startswith("wrapper:") else plain

@@ -84,7 +84,7 @@ class ClassTable:
             yield named
             subclasses, pending = set[type](), list(named)
             while pending:
-                found = set(type.__subclasses__(pending.pop())) - subclasses - named - seen
+                found = set[type](type.__subclasses__(pending.pop())) - subclasses - named - seen
                 subclasses |= found
                 pending += found
             yield subclasses

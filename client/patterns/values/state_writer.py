@@ -8,10 +8,10 @@ format.
 import enum
 from collections.abc import Callable, Collection, Iterator, Mapping
 from itertools import chain
+from operator import attrgetter
 from typing import Any, Final
 
 from pycluster.client.patterns.values.classes import (
-    BASE_TYPES,
     SCALAR_TYPES,
     base_type,
     class_tag,
@@ -48,6 +48,7 @@ type Write = Callable[[Any], Any]
 
 COLUMN_LENGTH_MIN: Final = 16
 _TEXT_TYPE: Final = frozenset({str})
+_NOT_ADMITTED: Final = "no annotation names; annotate the function, such as `-> list[User]`, or the attribute"
 _ATTRS_HASH: Final = "_attrs_cached_hash"
 _SPECIAL_ATTRIBUTES: Final = frozenset({"__orig_class__", _ATTRS_HASH, TAG, SLOTS, BASE, COUNT})
 _BASE_VALUES: Final[Mapping[type, Write]] = {
@@ -116,13 +117,16 @@ class StateWriter:
             return _enum_writer(tag, kind) if issubclass(kind, enum.Enum) else self._object_writer(tag, kind)
         if not self._is_exact and (convert := _base_converter(kind)) is not None:
             return lambda one: self.write(convert(one))
-        unnamed = "the return annotation does not name; annotate the function, such as `-> list[User]`"
-        raise RefusedTypeError(kind, reason or unnamed)
+        raise RefusedTypeError(kind, reason or _NOT_ADMITTED)
 
     def _write_list(self, items: list[Any]) -> Any:
         if (kinds := set(map(type, items))) <= self._scalars:
             return items
-        if len(kinds) == 1 and len(items) >= COLUMN_LENGTH_MIN and (node := self._columns(*kinds, items)):
+        if (
+            len(kinds) == 1
+            and len(items) >= COLUMN_LENGTH_MIN
+            and (node := self._columns(kinds.pop(), items))
+        ):
             return node
         writers = self._writers
         return [writers[type(one)](one) for one in items]
@@ -209,7 +213,7 @@ class StateWriter:
             return None
         if _ATTRS_HASH in slots:
             columns[_ATTRS_HASH] = [None] * len(items)
-        if kind.__dictoffset__ and any(states := list(map(vars, items))):
+        if kind.__dictoffset__ and any(states := list(map(attrgetter("__dict__"), items))):
             if not _is_ordinary(states[0]) or (table := self._dict_columns(states)) is None:
                 return None
             node[COLUMNS] = table
@@ -277,6 +281,6 @@ def _children(value: Any) -> Iterator[tuple[str, Any]]:
             yield from ((f"[{index}]", item) for index, item in enumerate(value))
     elif hasattr(type(value), "tzinfo"):
         yield ".tzinfo", value.tzinfo
-    elif type(value) not in BASE_TYPES and form_name(type(value)) is None:
+    elif not (isinstance(value, enum.Enum) or form_name(type(value)) or refusal_reason(type(value))):
         state = {**getattr(value, "__dict__", {}), **_slot_values(value, slots_of(type(value)))}
         yield from ((f".{name}", item) for name, item in state.items())

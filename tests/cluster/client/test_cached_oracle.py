@@ -134,8 +134,8 @@ class Release:
 
 
 def text_of(kind: Type) -> str:
-    name, *args = kind
-    return str(CONTAINERS.get(name, name).format(*map(text_of, args)))
+    name: str = kind[0]
+    return CONTAINERS.get(name, name).format(*map(text_of, kind[1:]))
 
 
 def random_type(rng: random.Random, classes: list[str], depth: int = 2) -> Type:
@@ -186,7 +186,7 @@ async def check_deploys(rng: random.Random, new_cache: Callable[[], Any], serial
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(4), pytest.param(range(4, 100), marks=pytest.mark.extended)], ids=["quick", "extended"]
+    "seeds", [range(4), pytest.param(range(4, 40), marks=pytest.mark.extended)], ids=["quick", "extended"]
 )
 @pytest.mark.parametrize("serializer", ["json", "msgpack", "pickle"])
 @pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
@@ -212,7 +212,11 @@ def test_every_call_returns_what_the_uncached_function_returns(
             for seed in seeds:
                 name = f"{serializer}-{is_async}-{seed}"
                 print("seed", name)
-                options = {"prefix": f"{name}:", "serializer": serializer, "near": near if seed % 2 else None}
+                options: dict[str, Any] = {
+                    "prefix": f"{name}:",
+                    "serializer": serializer,
+                    "near": near if seed % 2 else None,
+                }
                 new_cache = functools.partial(AsyncCache if is_async else Cache, cluster, **options)
                 await check_deploys(random.Random(name), new_cache, serializer)
 

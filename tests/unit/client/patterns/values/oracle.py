@@ -30,6 +30,8 @@ def state_of(value: Any) -> Any:
     if is_declared:
         names = [name for name in slots if name not in ("__weakref__", "__dict__", "_attrs_cached_hash")]
         parts = [state_of(getattr(value, name, "unset")) for name in names]
+    if isinstance(value, Exception):
+        parts.append(state_of(value.args))
     if is_declared or isinstance(value, str | tuple):
         attributes = getattr(value, "__dict__", {})
         parts += [(name, state_of(one)) for name, one in attributes.items() if name != "__orig_class__"]

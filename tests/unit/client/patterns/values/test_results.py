@@ -6,6 +6,7 @@ import enum
 import functools
 import http
 import json
+import os
 import re
 import subprocess
 import sys
@@ -171,6 +172,11 @@ class Member(Account):
     home: Planet
 
 
+@dataclass
+class NotFoundError(LookupError):
+    id: int
+
+
 class Login(pydantic.BaseModel):
     password: pydantic.SecretStr
 
@@ -256,6 +262,7 @@ def store(hint: Any, value: Any, serializer: Serializer = JSON) -> Entry:
         (UserPage, UserPage([ADA])),
         (Team, {"lead": ADA, "parts": [{"lead": ADA}]}),
         (Item, ITEM),
+        (User | NotFoundError, NotFoundError(7)),
         (Account, Member(None, Planet.EARTH)),
         (Sale, SALE),
         (Any, frozendict(a=(1, DAY))),
@@ -272,7 +279,7 @@ def store(hint: Any, value: Any, serializer: Serializer = JSON) -> Entry:
         (Permission, Permission.READ | Permission.WRITE),
         (Planet, Planet.EARTH),
         (list[tuple[int, datetime.date] | Point], [Point(1, DAY), (1, DAY)]),
-        (dict[str, User], defaultdict(list, a=ADA)),
+        (dict[str, list[User]], defaultdict(list, a=[ADA])),
         (Any, {"$": "builtins.tuple", "$parts": [(1,)]}),
         (Any, [{1: "a"}, {True: "a"}, float("inf"), -0.0, 1j, "\udc80", range(3), bytearray(b"a")]),
         (Any, [deque([1], 2), re.compile("a", re.IGNORECASE), Path("/a"), ip_interface("::1/64")]),
@@ -348,9 +355,10 @@ def test_unsupported_return_type_is_rejected_at_decoration() -> None:
     ("hint", "value", "reason"),
     [
         (Login, [Login(password="hunter2")], r"value\[0\].password is \S+SecretStr, which is a secret"),  # type: ignore[arg-type]
+        (Colour, [Colour.RED, print], r"value\[1\] is builtin_function_or_method"),
         (Customer, {"a": Customer(1)}, r"value\['a'\] is \S+Customer, which is an ORM row"),
-        (Account, Account((ADA,)), r"value.token\[0\] is \S+User, which the return annotation does not name"),
-        (int, http.HTTPStatus.OK, "value is http.HTTPStatus, which the return annotation does not name"),
+        (Account, Account((ADA,)), r"value.token\[0\] is \S+User, which no annotation names"),
+        (int, http.HTTPStatus.OK, "value is http.HTTPStatus, which no annotation names"),
         (
             Any,
             [defaultdict(lambda: 1)],
@@ -450,6 +458,18 @@ def test_self_is_the_class_of_the_receiver() -> None:
         expected = ResultCodec(type(receiver)).fingerprint
         assert Node.results.codec_for((receiver,)).fingerprint == expected
         assert codec_of_loader(receiver.copy, None).fingerprint == expected
+
+
+@pytest.mark.extended
+def test_fingerprint_is_equal_in_every_process() -> None:
+    hint = "Site | Item | Batch[User] | Order | Team | Tree | Permission | Customer"
+    code = f"from unit.client.patterns.values.test_results import *; print(ResultCodec({hint}).fingerprint)"
+    environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[4])}
+    outputs = [
+        subprocess.check_output([sys.executable, "-c", code], env=environment | {"PYTHONHASHSEED": seed})
+        for seed in "12"
+    ]
+    assert outputs[0] == outputs[1] != b"b''\n"
 
 
 def test_cache_imports_no_optional_library() -> None:
