@@ -119,8 +119,8 @@ class Entry:
 
     def payload(self) -> bytes:
         """Return the serialized value, decompressed if necessary. Raises UnreadableValueError."""
-        if not self.flags:  # the usual case, without two property calls
-            return self.raw[HEADER_BYTES + len(self.tags) :]
+        if not self.flags & (FLAG_COMPRESSED | FLAG_JOURNALED):  # the usual case, without two property calls
+            return self.raw[HEADER_BYTES + (self.raw[HEADER_BYTES - 2] << 8 | self.raw[HEADER_BYTES - 1]) :]
         return compression.decompress(self.body) if self.flags & FLAG_COMPRESSED else self.body
 
 

@@ -42,9 +42,9 @@ def test_cache_hit_returns_an_instance_of_the_annotated_type(address: tuple[str,
         # Near-cache hits are counted too.
         assert (cache.counts.hits, cache.counts.misses) == (6, 3)
         mistyped = User(1, friends=(User(2, []),))  # type: ignore[arg-type]
-        with pytest.raises(SerializationError, match=r"User cannot be cached: .*tuple") as caught:
-            cache.cached(ttl=60, key="odd")(returning(mistyped))()
-        assert caught.value.value is mistyped
+        load_mistyped = cache.cached(ttl=60, key="odd")(returning(mistyped))
+        assert load_mistyped() is mistyped
+        assert load_mistyped() == mistyped  # the hit keeps the tuple, although the annotation names a list
 
 
 def test_get_or_load_uses_the_return_annotation_of_the_loader(address: tuple[str, int]) -> None:
