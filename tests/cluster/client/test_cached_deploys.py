@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from django.conf import settings
 
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns import Cache, SerializationError
+from pycluster.client.patterns import Cache, SerializationError, WriteBehind
 from pycluster.client.patterns.cache.tags import tags_in
+from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.values.envelope import HEADER_BYTES
 
 SERIALIZERS = ["json", "msgpack", "pickle"]
@@ -168,6 +170,36 @@ def test_value_from_set_needs_no_fingerprint(cluster: Cluster[Any], key: str) ->
     cache = Cache(cluster)
     cache.set(key, {"name": "ada"}, 60)
     assert cache.get_or_load(key, loader_of(None, User), 60, version=2) == {"name": "ada"}
+
+
+def test_pending_write_behind_value_is_never_a_miss(cluster: Cluster[Any], key: str) -> None:
+    cache, written = Cache(cluster), list[Any]()
+    rows = WriteBehind(cache, "deploys", written.extend, ttl=60)
+    cache.get_or_load(key, loader_of(User("old"), User), 60, version=1)
+    rows.set(key, {"name": "new"})
+    assert not written
+    assert cache.get_or_load(key, loader_of(User("old"), User), 60, version=2) == {"name": "new"}
+    with rows:
+        pass
+    assert len(written) == 1
+
+
+def test_django_methods_handle_a_typed_result(
+    pycluster_address: tuple[str, int], key: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    if not settings.configured:
+        settings.configure()
+    location = "redis://{}:{}".format(*pycluster_address)
+    cache, next_cache = (ClusterCache(location, {"VERSION": version}) for version in (1, 2))
+    first = cache.cached(60, key=key, tags=["users"], version="a")(loader_of(User("ada"), User))
+    assert first() == first() == User("ada")
+    assert (cache.get(key), cache.has_key(key), cache.add(key, 1)) == ({"name": "ada"}, True, False)
+    cache.incr_version(key)
+    moved = next_cache.cached(60, key=key, tags=["users"], version="a")(loader_of(User("grace"), User))
+    assert moved() == User("ada")
+    assert next_cache.cached(60, key=key, tags=["users"], version="b")(moved.__wrapped__)() == User("grace")  # type: ignore[attr-defined]
+    assert next_cache.delete(key)
+    assert not caplog.records
 
 
 def test_get_and_invalidate_reach_a_typed_result(cluster: Cluster[Any], key: str) -> None:

@@ -14,6 +14,9 @@ from pycluster.client.patterns.values.envelope import (
     LoadLock,
     pack_envelope,
     parse_envelope,
+    parse_if_tagged,
+    replace_tags,
+    stored_tags,
     with_fresh_until,
 )
 from pycluster.client.patterns.values.parts import join_parts, part_keys
@@ -89,3 +92,24 @@ def test_value_above_the_maximum_size_is_rejected() -> None:
 
     with pytest.raises(SerializationError, match="MiB"):
         pack_envelope(Huge(), code=1, fresh_until_ms=5)
+
+
+@pytest.mark.parametrize("entry_id", [None, (3, 4)])
+@pytest.mark.parametrize("payload", [b"a", b"a" * 100], ids=["raw", "compressed"])
+def test_fingerprint_is_not_part_of_the_tag_list(payload: bytes, entry_id: tuple[int, int] | None) -> None:
+    fingerprint, tags = b"0123456789abcdef", b"longer tags\n"
+    raw = pack_envelope(
+        payload,
+        code=1,
+        fresh_until_ms=1,
+        tags=b"tags\n",
+        fingerprint=fingerprint,
+        entry_id=entry_id,
+        compress_above=9,
+    )
+    entry = parse_if_tagged(raw, b"tags\n")
+    assert entry is not None
+    replaced = parse_envelope(replace_tags(entry, tags).raw)
+    assert isinstance(replaced, Entry)
+    assert (replaced.tags, stored_tags(replaced.raw)) == (tags, tags)
+    assert (replaced.fingerprint, replaced.entry_id, replaced.payload()) == (fingerprint, entry_id, payload)

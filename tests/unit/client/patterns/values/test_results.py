@@ -20,9 +20,11 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, NewType, Optional,
 from zoneinfo import ZoneInfo
 
 import attrs
+import numpy as np
 import pydantic
 import pytest
 import pytz
+import sqlalchemy
 from asyncpg.pgproto import pgproto
 from dateutil import tz
 from django.utils.safestring import SafeString
@@ -262,6 +264,7 @@ def store(hint: Any, value: Any, serializer: Serializer = JSON) -> Entry:
         (UserPage, UserPage([ADA])),
         (Team, {"lead": ADA, "parts": [{"lead": ADA}]}),
         (Item, ITEM),
+        (list[float], [np.float64(0.1), np.float32(0.1), np.int64(1), np.bool(True), np.str_("a")]),
         (User | NotFoundError, NotFoundError(7)),
         (Account, Member(None, Planet.EARTH)),
         (Sale, SALE),
@@ -470,6 +473,18 @@ def test_fingerprint_is_equal_in_every_process() -> None:
         for seed in "12"
     ]
     assert outputs[0] == outputs[1] != b"b''\n"
+
+
+def test_fingerprint_of_an_orm_class_covers_its_unannotated_columns() -> None:
+    def fingerprint(column: str) -> bytes:
+        base = type("Base", (orm.DeclarativeBase,), {})
+        attributes = {
+            "__tablename__": "rows",
+            column: sqlalchemy.Column(sqlalchemy.Integer, primary_key=True),
+        }
+        return ResultCodec(type("Row", (base,), attributes)).fingerprint
+
+    assert fingerprint("id") == fingerprint("id") != fingerprint("number")
 
 
 def test_cache_imports_no_optional_library() -> None:
