@@ -295,11 +295,11 @@ def test_declared_list_that_omits_a_table_is_not_cached(shop, caplog):
 
 @pytest.mark.parametrize("is_automatic", [True, False])
 def test_declared_list_that_omits_the_table_of_an_inner_hit_is_not_cached(shop, is_automatic):
-    notes, counters = shop.db.rows("notes"), shop.db.rows("counters")
-    (inner := shop.cached("TABLE notes", depends=shop.db if is_automatic else [notes])).warm()
-    omitting = shop.cached(inner.function, depends=[counters])
+    orders, audit = shop.db.rows("orders"), shop.db.rows("audit")
+    (inner := shop.cached("TABLE orders", depends=shop.db if is_automatic else [orders])).warm()
+    omitting = shop.cached(inner.function, depends=[audit])
     assert not any(omitting.is_hit() for _ in range(3))
-    shop.cached(inner.function, depends=[counters, notes]).warm()
+    shop.cached(inner.function, depends=[audit, orders]).warm()
 
 
 def test_equality_of_an_orm_query_narrows_its_table(shop):
