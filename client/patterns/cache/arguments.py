@@ -103,7 +103,7 @@ def enum_repr(member: enum.Enum) -> str:
 
 
 def _encode(value: Any) -> Encoding:
-    kind = type(value)
+    kind: type = type(value)
     return (repr(value), "") if kind in PRIMITIVE_TYPES else _encoder(kind)(value)
 
 
@@ -168,7 +168,8 @@ def _encode_each(values: Iterable[Any]) -> tuple[list[str], str]:
     """Return the text of each value, and their joined marks."""
     texts, marks = list[str](), ""
     for value in values:
-        if (kind := type(value)) in PRIMITIVE_TYPES:
+        kind: type = type(value)
+        if kind in PRIMITIVE_TYPES:
             texts.append(repr(value))
         else:
             text, own = _encoder(kind)(value)
@@ -247,7 +248,8 @@ def _fields_encoder(kind: type, names: Iterable[str]) -> _Encoder:
         try:
             for label, name in labels:
                 field = getattr(value, name)
-                if (field_kind := type(field)) in PRIMITIVE_TYPES:
+                field_kind: type = type(field)
+                if field_kind in PRIMITIVE_TYPES:
                     texts.append(f"{label}{field!r}")
                 else:
                     text, own = _encoder(field_kind)(field)

@@ -8,10 +8,17 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.arguments import NoEncodingError, encode_argument, has_encoding, shorten
+from pycluster.client.patterns.cache.arguments import (
+    PRIMITIVE_TYPES,
+    NoEncodingError,
+    encode_argument,
+    has_encoding,
+    shorten,
+)
 from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
 from pycluster.client.patterns.cache.naming import FunctionName, FunctionRegistry, signature_of
 from pycluster.client.patterns.cache.tags import encode_variant
+from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
 
 _MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
@@ -96,6 +103,8 @@ class CallKeys:
             args = tuple([list(bound[one]) if one == self._variadic else bound[one] for one in self._keyed])
         elif len(args) == 1 and type(args[0]) is int:
             return f"{self._start}{args[0]}", self._variant  # fast path for the most common call
+        if PRIMITIVE_TYPES.issuperset(map(type, args)):  # the same result as below, in half the time
+            return self._start + shorten(escape_recent_characters(",".join(map(repr, args)))), self._variant
         try:
             text, marks = encode_argument(list(args))
         except NoEncodingError as exc:

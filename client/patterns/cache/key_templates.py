@@ -110,7 +110,8 @@ class KeyTemplate:
                 f"key template {self._template!r} cannot identify {{{field}}}, because {exc} has no exact "
                 f"encoding; name the attributes that identify it, or use {{{field}!s}} if its str does"
             ) from None
-        if is_scalar(type(value)):
+        kind: type = type(value)
+        if is_scalar(kind):
             return format(value), text + marks
         readable = _repr_of_scalars(value)
         return shorten(text) if readable is None else escape_recent_characters(readable), text + marks
@@ -181,7 +182,7 @@ def _repr_of_scalars(value: Any) -> str | None:
     """Return the ``repr`` of a scalar, or of nested lists, tuples and dicts of them, or else None."""
     if isinstance(value, enum.Enum):
         return enum_repr(value)
-    kind = type(value)
+    kind: type = type(value)
     if is_scalar(kind):
         return repr(value)
     if not isinstance(value, (list, tuple, dict)):

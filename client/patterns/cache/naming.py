@@ -63,12 +63,18 @@ class FunctionName:
     wrappers: tuple[str, ...] = ()
     marks: str = ""
     _ignore: Collection[str] = ()
+    _enclosing: tuple[Any, ...] = ()
 
     @classmethod
-    def of(cls, function: Callable[..., Any], ignore: Collection[str] = ()) -> FunctionName:
-        """Derive the name of a function or other callable, without the variables in ``ignore``."""
+    def of(
+        cls, function: Callable[..., Any], ignore: Collection[str] = (), enclosing: tuple[Any, ...] = ()
+    ) -> FunctionName:
+        """Derive the name of a function or other callable, without the variables in ``ignore``.
+
+        ``enclosing`` has the closures through which the function was reached.
+        """
         if isinstance(function, functools.partial):
-            name = cls.of(function.func, ignore)
+            name = cls.of(function.func, ignore, enclosing)
             for position, value in enumerate(function.args):
                 name._add(f"argument {position}", value)
             # A keyword that names a parameter becomes its default, and so is part of each call's key.
@@ -78,14 +84,14 @@ class FunctionName:
                     name._add(keyword, value, is_captured=True)
             return name
         if isinstance(function, types.MethodType):
-            name, owner = cls.of(function.__func__, ignore), function.__self__
+            name, owner = cls.of(function.__func__, ignore, enclosing), function.__self__
             owner_name = qualified_name(owner) if isinstance(owner, type) else "<object>"
             # else the name already identifies the class
             if "<" in owner_name or name.text != f"{owner_name}.{function.__name__}":
                 name._add("self", owner)
             return name
         try:
-            name = cls(qualified_name(function), ignore=ignore)
+            name = cls(qualified_name(function), ignore=ignore, enclosing=(*enclosing, function))
         except AttributeError:
             return cls(qualified_name(type(function)), ["self"], ignore=ignore)
         if isinstance(function, types.FunctionType):
@@ -100,7 +106,7 @@ class FunctionName:
                 name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
                 name.marks += _script_mark(defined)
         elif hasattr(function, "__wrapped__"):  # another cached function, or functools.cache
-            return cls.of(function.__wrapped__, ignore)
+            return cls.of(function.__wrapped__, ignore, enclosing)
         elif not isinstance(
             owner := getattr(function, "__self__", None), (types.ModuleType, type, type(None))
         ):
@@ -129,10 +135,23 @@ class FunctionName:
             self.unrepresentable.append(variable)
         else:
             self.captured[variable] = value
-            if has_encoding(value):  # not in the name, which must stay the same in all releases
-                self.marks += f"[{variable}={''.join(encode_argument(value))}]"
-            else:
-                self.keyless.append(variable)
+            self._mark(variable, value)
+
+    def _mark(self, variable: str, value: Any) -> None:
+        """Add a value to the marks only, because the name must stay the same in all releases."""
+        try:
+            self.marks += f"[{variable}={''.join(encode_argument(value))}]"
+        except NoEncodingError:
+            self.keyless.append(variable)
+
+    def _mark_defaults(self, function: types.FunctionType) -> None:
+        """Add the defaults of a nested function, which may differ each time that it is defined."""
+        defaults = FunctionName("", ignore=self._ignore, enclosing=(*self._enclosing, function))
+        for parameter, default in _defaults(function).items():
+            defaults._add(parameter, default, is_captured=True)
+        self.marks += defaults.text + defaults.marks
+        self.keyless += defaults.keyless
+        self.ignored |= defaults.ignored
 
     def _encode(self, variable: str, value: Any) -> Encoding | None:
         """Return the encoding of a value that can be part of the name, or else None."""
@@ -141,7 +160,11 @@ class FunctionName:
         if isinstance(value, type):  # a class defined inside a function may differ on each call
             return None if "<" in value.__qualname__ else (qualified_name(value), "")
         if callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
-            inner = FunctionName.of(value, self._ignore)
+            if any(value is one for one in self._enclosing):  # a recursive closure
+                return qualified_name(value), ""
+            inner = FunctionName.of(value, self._ignore, self._enclosing)
+            if isinstance(value, types.FunctionType) and "<" in inner.text and value.__name__ != "<lambda>":
+                inner._mark_defaults(value)
             for parameter, default in _bound_defaults(value).items():
                 inner._add(parameter, default, is_captured=True)
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
@@ -152,11 +175,11 @@ class FunctionName:
         if not dataclasses.is_dataclass(value):
             return _encode_plain(value)
         fields = _encode_plain({one.name: getattr(value, one.name) for one in dataclasses.fields(value)})
-        if fields is None:
+        # Unlike the text, the marks have the class's module and the attributes that are not fields.
+        state = value if has_encoding(value) else [qualified_name(type(value)), object.__getstate__(value)]
+        if fields is None or not has_encoding(state):
             return None
-        # Unlike the text, the complete encoding has the class's module and the other attributes.
-        marks = "".join(encode_argument(value)) if has_encoding(value) else fields[1]
-        return type(value).__qualname__ + fields[0], marks
+        return type(value).__qualname__ + fields[0], "".join(encode_argument(state))
 
 
 def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
@@ -210,6 +233,10 @@ def _bound_defaults(function: Any) -> dict[str, Any]:
         return dict(sorted(function.keywords.items()))
     if not isinstance(function, types.FunctionType) or function.__name__ != "<lambda>":
         return {}
+    return _defaults(function)
+
+
+def _defaults(function: types.FunctionType) -> dict[str, Any]:
     parameters = signature_of(function, follow_wrapped=False).parameters
     return {name: one.default for name, one in parameters.items() if one.default is not one.empty}
 

@@ -61,7 +61,7 @@ class Slotted:
 
 
 class Model(pydantic.BaseModel, extra="allow"):
-    value: Any = pydantic.Field(None, repr=False)
+    value: Any = pydantic.Field(default=None, repr=False)
     _private: Any = None
 
 

@@ -165,6 +165,38 @@ def test_captured_dataclasses_are_distinguished_by_their_fields() -> None:
     assert one == same != other
 
 
+def test_captured_state_outside_the_name_is_part_of_the_variant() -> None:
+    @dataclasses.dataclass(eq=False)
+    class Scaler:
+        factor: dataclasses.InitVar[Any]
+
+        def __post_init__(self, factor: Any) -> None:
+            self.hidden = factor
+
+    def by_attribute(factor: Any) -> Any:
+        scaler = Scaler(factor)
+        return lambda number: scaler.hidden * number
+
+    def by_default(factor: Any) -> Any:
+        def scale(number: int, factor: int = factor) -> int:
+            return number * factor
+
+        return logged(scale)
+
+    for make in (by_attribute, by_default):
+        one, same, other = (CallKeys(make(factor), None, ()).identify((1,), {}) for factor in (1, 1, 2))
+        assert one == same != other
+        with pytest.raises(UsageError, match="cannot be part of a cache key"):
+            CallKeys(make(SHOP), None, ())
+
+
+def test_closure_may_capture_itself() -> None:
+    def factorial(number: int) -> int:
+        return number * factorial(number - 1) if number else 1
+
+    assert CallKeys(factorial, None, ()).key((3,), {}).endswith(".factorial]:3")
+
+
 def test_different_functions_with_the_same_name_are_rejected() -> None:
     def make(kind: str) -> Any:
         if kind == "a":
