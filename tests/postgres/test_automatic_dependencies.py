@@ -381,3 +381,22 @@ def test_object_from_the_identity_map_is_in_doubt(shop, caplog):
         assert_not_cached(
             reads, caplog, "cached.<locals>.value, because its loader got a Order from the identity"
         )
+
+
+def test_result_with_a_fingerprint_keeps_its_dependencies(shop):
+    def read(version):
+        return shop.cache.get_or_load(
+            "typed", lambda: tuple(shop.rows(COUNTER)), 600, depends=shop.db, version=version
+        )
+
+    def is_hit(version):
+        hits = shop.cache.counts.hits
+        assert read(version) == tuple(shop.rows(COUNTER))
+        return shop.cache.counts.hits > hits
+
+    read(1)  # see `Shop`
+    read(1)
+    assert [is_hit(1), is_hit(2), is_hit(2)] == [True, False, True]
+    shop.database.execute(INCREMENT)
+    shop.db.sync()
+    assert [is_hit(2), is_hit(2)] == [False, True]
