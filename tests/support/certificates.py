@@ -7,6 +7,8 @@ from typing import Self
 import attrs
 
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
+# Python's default, strict verification rejects a CA certificate without this extension.
+CA_KEY_USAGE = "keyUsage=critical,keyCertSign,cRLSign"
 ANY_HOST = "IP:127.0.0.1,DNS:localhost"
 
 
@@ -21,7 +23,8 @@ class Authority:
         """Create a new self-signed root CA."""
         folder.mkdir(parents=True)
         subject = _subject(name or folder.name)
-        _openssl(folder, "req", "-x509", *NEW_KEY, *subject, *_files("ca"), "-days", str(days))
+        usage = ("-addext", CA_KEY_USAGE)
+        _openssl(folder, "req", "-x509", *NEW_KEY, *subject, *usage, *_files("ca"), "-days", str(days))
         return cls(folder)
 
     @property
@@ -33,7 +36,7 @@ class Authority:
         """Create an intermediate CA that is signed by this one."""
         folder.mkdir(parents=True)
         _openssl(folder, "req", *NEW_KEY, *_subject(folder.name), *_files("ca", "csr"))
-        (folder / "ca.ext").write_text("basicConstraints=critical,CA:TRUE\n")
+        (folder / "ca.ext").write_text(f"basicConstraints=critical,CA:TRUE\n{CA_KEY_USAGE}\n")
         signed_by = ("-CA", str(self.certificate), "-CAkey", str(self.folder / "ca.key"), "-CAcreateserial")
         cert_args = ("-days", str(days), "-extfile", "ca.ext", "-out", "ca.crt")
         _openssl(folder, "x509", "-req", "-in", "ca.csr", *signed_by, *cert_args)
