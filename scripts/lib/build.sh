@@ -8,11 +8,27 @@ fail() {
     exit 2
 }
 
+# Sets `base_python` to the interpreter from which environments are created.
 check_python() {
-    find_python || fail "Python 3.11 or later is missing: install it (Debian: apt install python3 python3-venv)"
-    "$base_python" -c 'import ensurepip, venv' 2>/dev/null ||
-        fail "$base_python has no venv module: install it (Debian: apt install python3-venv)"
+    local version candidate
+    version="$(<"$root/.python-version")"
+    # uv installs into ~/.local/bin, which may not be on PATH.
+    for candidate in "python$version" python3 python "${HOME:-/root}/.local/bin/python$version"; do
+        base_python="$(supported_python "$candidate")" || continue
+        "$base_python" -c 'import ensurepip, venv' 2>/dev/null ||
+            fail "$base_python has no venv module: install it (Debian and Ubuntu: apt install python$version-venv)"
+        return
+    done
+    fail "Python $version or later is needed: install it, for example with \`uv python install $version\` (https://docs.astral.sh/uv)"
 }
+
+# Prints the path of an interpreter, or fails if it is missing or too old. The version of a pyenv shim depends on the directory.
+supported_python() (
+    cd "$root"
+    "$1" -c 'import os, sys
+print(os.path.realpath(sys.executable))
+sys.exit(sys.version_info < tuple(map(int, sys.argv[1].split("."))))' "$(<.python-version)" 2>/dev/null
+)
 
 check_tools() {
     check_python
@@ -31,18 +47,6 @@ missing_rust() {
     else
         echo "a Rust toolchain is missing: install it from https://rustup.rs"
     fi
-}
-
-find_python() {
-    local candidate
-    for candidate in python3 python3.15 python3.14 python3.13 python3.12 python3.11 python; do
-        if command -v "$candidate" >/dev/null &&
-            "$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-            base_python="$candidate"
-            return 0
-        fi
-    done
-    return 1
 }
 
 # Check the minimum Rust version from Cargo.toml up front. cargo would report it only after minutes of other work.
@@ -80,6 +84,8 @@ build_tools() {
 logged() {
     mkdir -p "$root/build"
     echo "pycluster: the build's log is $build_log" >&2
+    [[ ! -x "$python" ]] || supported_python "$python" >/dev/null ||
+        echo "pycluster: .venv has an older Python and is replaced; install your own packages into it again" >&2
     trap interrupted INT
     if ! (cd "$root" && "$@") 2>&1 9<&- | tee "$build_log" | show_steps >&2; then
         explain_failure >&2
@@ -93,9 +99,13 @@ interrupted() {
     exit 130
 }
 
+# Replaces an environment that is broken or has an older Python. The packages of that Python stay, because a cluster that
+# awaits its rolling restart may still be using them.
 make_venv() {
-    if ! { [[ -x "$python" ]] && "$python" -m pip --version; }; then
-        rm -rf "$venv"
+    if ! { supported_python "$python" && "$python" -m pip --version; }; then
+        local version
+        version="$("$base_python" -c 'import sysconfig; print(sysconfig.get_python_version())')"
+        rm -rf "${venv:?}/bin" "$venv/lib/python$version" "$venv"/*.stamp
         "$base_python" -m venv "$venv" || return
     fi
     "$python" scripts/lib/import_root.py
@@ -106,7 +116,7 @@ install() {
     local -x PYCLUSTER_SKIP_LOADGEN=""
     [[ "$extra" != dev ]] || pip_extra=dev
     # Remove any previous load generator, so that an outdated one is never used.
-    [[ -n "$extra" ]] || { PYCLUSTER_SKIP_LOADGEN=1 && rm -f bench/_loadgen.abi3.so; }
+    [[ -n "$extra" ]] || { PYCLUSTER_SKIP_LOADGEN=1 && rm -f bench/_loadgen.*.so; }
     state="$(packaging_state)"
     if is_current "$pip_extra" "$state" install.stamp; then
         # The step of pip's installation that runs cargo. It uses the same arguments, and therefore the same build cache.

@@ -84,7 +84,7 @@ build_state() {
 # Prints the inputs of pip's editable installation and of the import root.
 packaging_state() {
     (cd "$root" && echo */__init__.py package/*.py)
-    list_files pyproject.toml setup.py scripts/constraints.txt
+    list_files .python-version pyproject.toml setup.py scripts/constraints.txt
 }
 
 # Prints the name, size and mtime of the files that `find` selects. BusyBox's `find` has no -printf.

@@ -41,7 +41,7 @@ def checkout(tmp_path: Path) -> Path:
     """A minimal checkout with only the files that the scripts read."""
     root = tmp_path / "checkout"
     shutil.copytree(CHECKOUT / "scripts", root / "scripts")
-    for name in ("pyproject.toml", "setup.py", "Cargo.toml", "Cargo.lock"):
+    for name in (".python-version", "pyproject.toml", "setup.py", "Cargo.toml", "Cargo.lock"):
         shutil.copy(CHECKOUT / name, root)
     (root / "crates").mkdir()
     return root
@@ -85,7 +85,7 @@ def run(checkout: Path, tools: Path) -> Run:
 @pytest.fixture
 def program(tools: Path) -> Callable[..., Path]:
     """A function that creates a shell script on PATH or at an absolute path:
-    `program("rustc", "echo rustc 1.90.0")`.
+    `program("rustc", "echo rustc 1.100.0")`.
     """
 
     def write(name: str | Path, text: str) -> Path:
@@ -111,13 +111,13 @@ def builder(checkout: Path, program: Callable[..., Path]) -> Callable[..., None]
         (checkout / "pip-output").write_text(output)
         program("cc", "exit 0")
         program("cargo", 'echo "cargo $*"')
-        program("rustc", "echo rustc 1.99.0")
+        program("rustc", "echo rustc 1.100.0")
         record = f"echo \"${{*: -1}} skip=$PYCLUSTER_SKIP_LOADGEN\" >>'{checkout}/installs'"
         build = f"{record}; cat '{checkout}/pip-output'; exit {status}"
         script = f'case "$*" in *--editable* | *build_rust* | *--requirement*) {build};; esac; echo "ran $*"'
         environment = program(checkout / "python", script)
-        # The fake `python3` only needs to handle `python3 -m venv FOLDER`.
+        # The fake `python3` only needs to create an environment and to print its own path.
         make = f'mkdir -p "$3/bin"; for f in python ruff mypy; do ln -s "{environment}" "$3/bin/$f"; done'
-        program("python3", f'if [[ "$2" == venv ]]; then {make}; fi')
+        program("python3", f'case "$2" in venv) {make};; *sys.executable*) echo "$0";; esac')
 
     return prepare

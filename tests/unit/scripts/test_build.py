@@ -293,3 +293,16 @@ def test_interrupted_build_exits_130_and_is_not_reported_as_failure(
         os.killpg(building.pid, signal.SIGINT)
         assert building.stderr.read().startswith("pycluster: the build was interrupted")
     assert building.returncode == 130
+
+
+def test_environment_of_an_older_python_is_replaced_and_keeps_the_packages_of_running_processes(
+    checkout: Path, run: Run, builder: Callable[..., None], program: Callable[..., Path]
+) -> None:
+    builder(SUCCESS)
+    # This interpreter has pip, but fails the check of its version.
+    program(checkout / ".venv/bin/python", '[[ "$1" != -c ]] && echo old')
+    (packages := checkout / ".venv/lib/python3.11/site-packages").mkdir(parents=True)
+    result = run("pycluster", "restart", "--rolling")
+    assert result.stdout == "ran -m pycluster.supervisor restart --rolling\n"
+    assert ".venv has an older Python and is replaced" in result.stderr
+    assert packages.exists()

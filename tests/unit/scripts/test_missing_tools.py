@@ -16,7 +16,7 @@ Run = Callable[..., CompletedProcess[str]]
 @pytest.mark.parametrize(
     ("present", "message"),
     [
-        ((), "Python 3.11 or later is missing"),
+        ((), "Python 3.15 or later is needed: install it, for example with `uv python install 3.15`"),
         (("python3",), "a Rust toolchain is missing: install it from https://rustup.rs"),
         (("python3", "cargo", "rustc"), "a C compiler is missing"),
     ],
@@ -34,7 +34,7 @@ def test_missing_tool_is_reported_in_one_line(
         if name == "python3":
             (tools / name).symlink_to(os.path.realpath(sys.executable))
         else:
-            program(name, "echo rustc 1.99.0")
+            program(name, "echo rustc 1.100.0")
     result = run(script)
     assert result.returncode == 2
     assert result.stderr.startswith(f"pycluster: {message}")
@@ -45,7 +45,7 @@ def test_missing_tool_is_reported_in_one_line(
 @pytest.mark.parametrize(
     ("version", "message"),
     [
-        ("echo 'rustc 1.87.0 (17067e9ac 2025-05-09)'", "Rust 1.89 or later is needed, and this is 1.87: "),
+        ("echo 'rustc 1.99.0'", "Rust 1.100 or later is needed, and this is 1.99: "),
         ("echo 'error: no default toolchain'; exit 1", "rustc does not run: error: no default toolchain"),
     ],
 )
@@ -82,13 +82,13 @@ def test_unknown_build_profile_is_rejected(run: Run) -> None:
 @pytest.mark.parametrize(
     ("rustc", "message"),
     [
-        (None, "Rust 1.89 or later, which was not found on PATH: install it from https://rustup.rs"),
+        (None, "Rust 1.100 or later, which was not found on PATH: install it from https://rustup.rs"),
         (
             "echo 'rustc 1.63.0 (4b91a6ea7 2022-08-08)'",
-            "Rust 1.89 or later, but {rustc} is version 1.63: see https://rustup.rs",
+            "Rust 1.100 or later, but {rustc} is version 1.63: see https://rustup.rs",
         ),
-        ("exit 1", "Rust 1.89 or later, but {rustc} failed to run: see https://rustup.rs"),
-        ("echo rustc 1.99.0", "a C compiler: install one (Debian: apt install gcc libc6-dev)"),
+        ("exit 1", "Rust 1.100 or later, but {rustc} failed to run: see https://rustup.rs"),
+        ("echo rustc 1.100.0", "a C compiler: install one (Debian: apt install gcc libc6-dev)"),
     ],
 )
 def test_setup_py_reports_missing_tool_in_one_line(
