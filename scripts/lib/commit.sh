@@ -19,6 +19,9 @@ build_commit() {
             cp -a "$root/target/release" "$commit_root/target/"
         fi
     fi
+    # A commit without .python-version was made for Debian's Python, and its users upgrade from that.
+    [[ -e "$commit_root/.python-version" || -e "$commit_root/.venv" ]] || /usr/bin/python3 -m venv "$commit_root/.venv" ||
+        fail "$commit_name needs the system's Python with its venv module (Debian: apt install python3-venv)"
     # Build with that commit's own scripts. Concurrent callers wait for a single build.
     # They need pipefail to notice a failed build, and must not inherit this checkout's cargo profile.
     env --unset=PYCLUSTER_BUILD --unset=SETUPTOOLS_RUST_CARGO_PROFILE root="$commit_root" \

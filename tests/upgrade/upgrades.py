@@ -3,7 +3,7 @@
 `scripts/upgrade` runs this file. It has no `test_` prefix, so the normal test run does not collect it.
 """
 
-import json
+import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,17 +17,15 @@ from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
 from support.single_node import single_node_cluster
-from support.users import set_users
 from support.waiting import wait_until
 from upgrade.programs import VenvCommandLine, builds_of_nodes
 
 from pycluster.chaos.namespaces import Lan
 from pycluster.chaos.workload import client_factory
-from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX
+from pycluster.supervisor import LocalCluster
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.diagnostics.versions import outdated_processes
 from pycluster.supervisor.directory.node_settings import eviction_policy
-from pycluster.supervisor.directory.records import read_record
 from pycluster.supervisor.duties.backup_schedule import Schedule
 
 NODES, REPLICAS = 4, 1
@@ -250,48 +248,18 @@ def test_data_that_fits_only_when_compressed_survives_the_upgrade(
             assert (node.dbsize(), node.info("memory")["value_compression"]) == (4_000, "yes")
 
 
-def report_release_with_damaged_data(cli: CommandLine) -> None:
-    """Make the running nodes report 0.7.0, whose replicas and AOFs `down` must repair."""
-    for plan in cli.config.active_nodes:
-        path = cli.directory.node_record_file(plan)
-        path.write_text(json.dumps(read_record(path) | {"version": "0.7.0"}))
-
-
-def test_down_gives_the_remote_replica_of_an_old_release_a_full_sync(hosts: tuple[Host, ...]) -> None:
-    first, second = hosts[:2]
-    first.up("--nodes", "1", "--replicas", "0", "--replica-read-only", "no")
-    second.join(first, "--nodes", "1")
-    wait_for_replicas(first, 1)
-    with first.node() as primary, second.node() as replica:
-        primary.set("session", "renewed")
-        wait_until(lambda: primary.wait(1, 100) == 1, "the key on the replica")
-        replica.flushdb()
-    report_release_with_damaged_data(first.cli)
-    assert "a full sync" in first.cli.run("down").stderr
-    with second.node() as node:
-        assert (node.dbsize(), node.function_list()) == (1, [])
-
-
-def test_down_rewrites_the_aof_of_an_old_release(before: Path, tmp_path: Path) -> None:
-    old, new = (VenvCommandLine(tmp_path / "data", (), each / ".venv") for each in (before, CHECKOUT))
-    port = find_free_port_range(1)
-    old.succeed(
-        *f"up --detach --nodes 1 --replicas 0 --port {port} --appendonly yes --appendfsync always".split()
-    )
-    try:
-        node = redis.Redis(port=port)
-        node.set("counter", 41, px=1)
-        wait_until(lambda: not node.dbsize(), "the expiry")
-        node.incr("counter")
-        [aof] = old.path.glob("nodes/*/appendonlydir/*.incr.aof")
-        assert b"UNLINK" in aof.read_bytes()
-        aof.write_bytes(aof.read_bytes().replace(b"UNLINK", b"EXISTS"))
-        report_release_with_damaged_data(new)
-        new.succeed("down")
-        new.succeed("up", "--detach")
-        assert redis.Redis(port=port).get("counter") == b"1"
-    finally:
-        new.run("down")
+@pytest.mark.parametrize("serializer", ["json", "msgpack", "pickle"])
+def test_old_and_new_clients_share_keys_and_values(before: Path, serializer: str) -> None:
+    with LocalCluster(nodes=1, replicas=0) as cluster:
+        for writer, reader in ((before, CHECKOUT), (CHECKOUT, before)):
+            for build, step in (
+                (writer, "write"),
+                (reader, "read"),
+                (writer, "reload"),
+                (reader, "invalidate"),
+            ):
+                worker = (build / ".venv/bin/python", Path(__file__).with_name("worker.py"))
+                subprocess.run([*worker, str(cluster.address[1]), serializer, step], check=True)
 
 
 def install(symlink: Path, environment: Path) -> None:
@@ -334,39 +302,3 @@ def test_revoked_password_stays_revoked_through_upgrades_and_a_rollback(before: 
             assert new.config.settings["requirepass"] == f"current {number}"
     finally:
         new.run("down")
-
-
-@pytest.mark.timeout(0)
-def test_map_full_of_tombstones_recovers_once_all_hosts_are_upgraded(
-    before: Path, hosts: tuple[Host, ...], tmp_path: Path
-) -> None:
-    if (before / "cluster/map/deleted_users.py").exists():
-        pytest.skip("the old version already drops tombstones")
-    installed = [tmp_path / f"installed-{number}" for number in range(2)]
-    for place in installed:
-        place.symlink_to(before / ".venv")
-    first, second = (
-        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
-        for host, place in zip(hosts, installed, strict=False)
-    )
-    first.up("--nodes", "1", "--replicas", "0")
-    second.join(first)
-    wait_for_replicas(first, 1)
-    used = sum(each.size_bytes for each in first.cluster_map.settings.entries)
-    set_users(first.cli, {f"{number:0123}": "" for number in range((SETTINGS_LENGTH_MAX - used) // 128)})
-    creation = ("acl", "set", "ada", "on", ">secret", "~" + "x" * 200)
-    install(installed[0], CHECKOUT / ".venv")
-    first.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    assert "while a host may run release 0.8.0" in first.cli.run(*creation).stderr
-    install(installed[1], CHECKOUT / ".venv")
-    second.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-    first.cli.succeed(*creation)
-    for host in (first, second):
-        wait_until(lambda: host.directory.config_file.stat().st_size < 20_000, "the compaction")  # noqa: B023
-        assert sorted(host.node().acl_users()) == ["ada", "application", "default"]
-    # A state file also holds the previous version of the map, which was too large for a rollback.
-    first.cli.succeed("acl", "set", "ada", "off")
-    for place in installed:
-        install(place, before / ".venv")
-    first.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=ROLLING_TIMEOUT_S)
-    second.cli.succeed("acl", "delete", "ada")

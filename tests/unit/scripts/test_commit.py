@@ -23,6 +23,7 @@ def checkout(tmp_path: Path) -> Path:
     root = tmp_path / "checkout"
     (root / "scripts" / "lib").mkdir(parents=True)
     (root / "scripts" / "lib" / "venv.sh").write_text(VENV)
+    shutil.copy(CHECKOUT / ".python-version", root)
     shutil.copy(CHECKOUT / "scripts" / "lib" / "commit.sh", root / "scripts" / "lib")
     git(tmp_path, "init", "--quiet", str(root))
     for subject in ("first", "second"):
@@ -65,6 +66,13 @@ def test_commit_is_built_without_the_callers_cargo_profile(checkout: Path) -> No
     commit_build(checkout, 'echo "${PYCLUSTER_BUILD:-}${SETUPTOOLS_RUST_CARGO_PROFILE:-release}" >&2')
     result = build(checkout, "HEAD", PYCLUSTER_BUILD="quick", SETUPTOOLS_RUST_CARGO_PROFILE="quick")
     assert result.stderr == "release\n"
+
+
+@pytest.mark.extended
+def test_commit_without_a_python_version_is_built_with_the_systems_python(checkout: Path) -> None:
+    (checkout / ".python-version").unlink()
+    commit_build(checkout, 'readlink "$root/.venv/bin/python3" >&2')
+    assert build(checkout, "HEAD").stderr == "/usr/bin/python3\n"
 
 
 def test_unknown_revision_exits_with_status_2(checkout: Path) -> None:
