@@ -8,23 +8,18 @@ import hashlib
 import ipaddress
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import attrs
 
-from pycluster.runtime.lazy_module import LazyModule
+# The fork server loads this module, and the library would add several megabytes to each node.
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes, serialization
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.x509 import oid
 
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.x509 import oid
-else:
-    # The fork server loads this module, and the library would add several megabytes to each node.
-    x509, oid = LazyModule("cryptography.x509"), LazyModule("cryptography.x509.oid")
-    hashes = LazyModule("cryptography.hazmat.primitives.hashes")
-    serialization = LazyModule("cryptography.hazmat.primitives.serialization")
-    ec = LazyModule("cryptography.hazmat.primitives.asymmetric.ec")
+type PrivateKey = ec.EllipticCurvePrivateKey
+"""attrs evaluates the annotations of fields, which would import the library. An alias is evaluated on use."""
 
 SCRYPT_COST = 2**14
 """The CA's public key is public, so derivation must be slow to resist brute-forcing a human-chosen secret."""
@@ -40,7 +35,7 @@ _NO_EXPIRY_DATE = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 class CertificateAuthority:
     """The cluster's CA, which signs host certificates."""
 
-    key: ec.EllipticCurvePrivateKey = attrs.field(repr=False)
+    key: PrivateKey = attrs.field(repr=False)
 
     @classmethod
     def from_secret(cls, secret: str) -> Self:
@@ -84,7 +79,7 @@ class CertificateAuthority:
 
     def issue(
         self,
-        key: ec.EllipticCurvePrivateKey,
+        key: PrivateKey,
         names: Iterable[str],
         not_before: datetime,
         valid_for: timedelta,
@@ -114,17 +109,17 @@ class CertificateAuthority:
         )
 
 
-def new_key() -> ec.EllipticCurvePrivateKey:
+def new_key() -> PrivateKey:
     """Generate a P-256 private key for a host."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
-def read_key(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
+def read_key(key_pem: bytes) -> PrivateKey:
     """Load a host's PEM private key. Raises ValueError unless it is a valid EC key."""
     return CertificateAuthority.from_pem(key_pem).key
 
 
-def key_to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def key_to_pem(key: PrivateKey) -> bytes:
     """Serialize a private key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()

@@ -3,20 +3,17 @@
 import re
 import warnings
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity, read_pem
-from pycluster.runtime.lazy_module import LazyModule
+# The library takes several megabytes, which a cluster without TLS does not need.
+lazy from cryptography import exceptions, x509
+lazy from cryptography.hazmat.primitives import serialization
 
-if TYPE_CHECKING:
-    from cryptography import exceptions, x509
-    from cryptography.hazmat.primitives import serialization
-else:
-    # The library takes several megabytes, which a cluster without TLS does not need.
-    exceptions, x509 = LazyModule("cryptography.exceptions"), LazyModule("cryptography.x509")
-    serialization = LazyModule("cryptography.hazmat.primitives.serialization")
+from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity, read_pem
+
+type _Parsed = x509.Certificate
+"""An alias, so that attrs does not import the library when it evaluates the annotation."""
 
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
@@ -26,7 +23,7 @@ class Certificate:
     """A certificate, and the path of the file that contains it."""
 
     path: str
-    parsed: x509.Certificate
+    parsed: _Parsed
 
     @property
     def validity(self) -> Validity:

@@ -1,7 +1,5 @@
 """Builds TLS contexts for inter-host links from Redis's ``tls-*`` settings, and validates the files."""
 
-# Annotations are not evaluated, so the fork server does not have to import ssl.
-
 import codecs
 import ipaddress
 import os
