@@ -1,33 +1,29 @@
 """Sources of time and randomness."""
 
-import multiprocessing
-from collections.abc import Callable
-from typing import Any
+import subprocess
+import sys
 from unittest import mock
-
-import pytest
 
 from pycluster.runtime import clock
 
+PRINT_AROUND_FORK = """
+import os
+from pycluster.runtime import clock
 
-@pytest.mark.parametrize(
-    "make",
-    [
-        clock.new_token,
-        clock.new_node_id,
-        clock.new_secret,
-        lambda: clock.new_rng().random(),
-    ],
-)
-def test_random_values_are_unique_across_calls_and_forks(make: Callable[[], Any]) -> None:
-    with multiprocessing.get_context("fork").Pool(2, maxtasksperchild=1) as pool:
-        forked = pool.map(_call, [make.__name__] * 4, chunksize=1) if make.__name__ != "<lambda>" else []
-    values = [make() for _ in range(4)] + forked
-    assert len(set(values)) == len(values)
+def print_values():
+    print(clock.new_token(), clock.new_node_id(), clock.new_secret(), clock.new_rng().random(), flush=True)
+
+print_values()
+if os.fork():
+    os.wait()
+print_values()
+"""
 
 
-def _call(name: str) -> Any:
-    return getattr(clock, name)()
+def test_random_values_are_unique_across_calls_and_forks() -> None:
+    # A new interpreter forks, because the test process has threads.
+    values = subprocess.check_output([sys.executable, "-c", PRINT_AROUND_FORK], text=True).split()
+    assert len(set(values)) == len(values) == 12
 
 
 def test_token_is_never_a_decimal_integer() -> None:

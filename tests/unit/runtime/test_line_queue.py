@@ -90,6 +90,8 @@ raise RuntimeError
 
 def test_each_line_is_written_once_across_a_fork_and_a_crash(tmp_path: Path) -> None:
     path = tmp_path / "test.log"
-    subprocess.run([sys.executable, "-c", FORK_AND_CRASH, path], capture_output=True, check=False)
+    # The program forks while its log thread is blocked, on purpose.
+    argv = [sys.executable, "-W", "ignore:This process:DeprecationWarning", "-c", FORK_AND_CRASH]
+    subprocess.run([*argv, path], capture_output=True, check=False)
     messages = sorted(line.split()[-1] for line in path.read_text().splitlines())
     assert messages == ["child", "first", "parent", "second"]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION, is_outdated
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.versions import (
     check_host_versions,
@@ -52,7 +52,7 @@ def test_process_without_version_record_blocks_online_upgrade(
         node.release()
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.4.9", "0.7.0"])
+@pytest.mark.parametrize("version", ["0.1.0", "0.4.9", "0.8.0"])
 def test_process_older_than_the_previous_release_is_refused_with_the_steps_to_take(
     directory: ClusterDirectory, config: ClusterConfig, version: str
 ) -> None:
@@ -61,20 +61,29 @@ def test_process_older_than_the_previous_release_is_refused_with_the_steps_to_ta
     try:
         # The record of a starting supervisor is empty.
         check_upgrade(directory, config)
-        for accepted in ("0.8.0", "0.10.0", "1.0.0rc1", "unknown"):
+        for accepted in (PREVIOUS_RELEASE, VERSION, "1.0.0rc1", "unknown"):
             supervisor.write(pid_record() | {"version": accepted})
             check_upgrade(directory, config)
         supervisor.write(pid_record() | {"version": version})
-        with pytest.raises(InputError, match=r"supervisor: running an old .* down.* up.* to 0\.8\.0 first"):
+        with pytest.raises(
+            InputError, match=f"supervisor: running an old .* down.* up.* to {PREVIOUS_RELEASE} first"
+        ):
             check_upgrade(directory, config)
     finally:
         supervisor.release()
 
 
+def test_versions_are_compared_as_numbers() -> None:
+    assert is_outdated("0.9.0", "0.10.0")
+    assert not is_outdated("0.10.0", "0.9.0")
+
+
 def test_other_host_older_than_the_previous_release_is_refused() -> None:
-    check_host_versions({"supervisor": "", "bus": "0.8.0", "host a at b:1": "0.8.0"})
-    with pytest.raises(InputError, match=r"^host a at b:1, host c at d:1: .* all hosts to 0\.8\.0 first"):
-        check_host_versions({"bus": "0.8.0", "host a at b:1": "0.1.0", "host c at d:1": ""})
+    check_host_versions({"supervisor": "", "bus": VERSION, "host a at b:1": PREVIOUS_RELEASE})
+    with pytest.raises(
+        InputError, match=f"^host a at b:1, host c at d:1: .* all hosts to {PREVIOUS_RELEASE} first"
+    ):
+        check_host_versions({"bus": VERSION, "host a at b:1": "0.8.0", "host c at d:1": ""})
 
 
 def test_version_that_cannot_read_stored_format_is_rejected(
