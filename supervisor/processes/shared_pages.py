@@ -32,8 +32,8 @@ FILLER_BLOCKS_MAX = 10_000
 def keep_pages_shared() -> None:
     """Call once, after all imports. This disables the garbage collector; each child re-enables it."""
     # A new entry in the attribute cache would decrement the refcount of the name that it evicts, dirtying
-    # that page. The function was renamed in Python 3.13.
-    getattr(sys, "_clear_internal_caches", getattr(sys, "_clear_type_cache", lambda: None))()
+    # that page.
+    sys._clear_internal_caches()
     # Frozen objects are never visited by a child's garbage collector.
     gc.collect()
     gc.disable()

@@ -11,15 +11,10 @@ INTERPRETERS = 2
 TIMEOUT_S = 120
 # The interpreters share the GIL, like those of mod_wsgi. Only private Python modules can create these.
 _HOST_PROGRAM = f"""
-import os, sys
+import _interpreters, os, sys
 for _ in range({INTERPRETERS}):
-    if sys.version_info < (3, 13):
-        import _xxsubinterpreters as interpreters
-        site = interpreters.create(isolated=False)
-    else:
-        import _interpreters as interpreters
-        site = interpreters.create("legacy")
-    interpreters.run_string(site, sys.argv[1])
+    if failure := _interpreters.run_string(_interpreters.create("legacy"), sys.argv[1]):
+        sys.exit(failure.formatted)
 os._exit(0)
 """
 _SITE_PROGRAM = """
