@@ -10,7 +10,6 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import message_class
-from pycluster.cluster.messages.peers import protocol_version_for
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, is_counter, is_hex_id, is_host
@@ -69,11 +68,6 @@ class ClusterInfoReply:
     proxy_workers: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     redis_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
     cache_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
-
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.cluster_map)
 
 
 @attrs.frozen(kw_only=True)
@@ -140,8 +134,3 @@ class JoinReply:
     problem: str = attrs.field(default="", validator=instance_of(str))
     cluster_map: ClusterMap | None = None
     encrypted_secrets: bytes = attrs.field(default=b"", repr=False, metadata={LATER: True})
-
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.cluster_map)

@@ -31,12 +31,8 @@ from pycluster.cluster.wire import LATER, from_plain, to_plain, wire_names
 from pycluster.cluster.wire import MessageError as MessageError
 
 PROTOCOL_VERSION = 1
-VERSION_WITH_SETTINGS = 3
-"""The protocol version of messages whose cluster map has cluster-wide settings. Releases that would drop the
-settings only understand versions 1 and 2, so they ignore such a message entirely.
-"""
-SUPPORTED_VERSIONS = (PROTOCOL_VERSION, PROTOCOL_VERSION + 1, VERSION_WITH_SETTINGS)
-"""Each version interoperates with the next, because hosts are upgraded one at a time."""
+SUPPORTED_VERSIONS = (1, 2, 3)
+"""Release 0.9.0 sends version 3 if a message carries cluster-wide settings. The encoding is the same."""
 
 _classes: dict[str, type] = {}
 _wire_names: dict[type, str] = {}
@@ -67,15 +63,11 @@ def is_message_class(kind: type) -> bool:
 
 
 def encode(message: object) -> dict[str, Any]:
-    """Encode a message as the map that a frame carries: `{"v": 1, "t": wire_name, ...fields}`.
-
-    A message class that may need a later protocol version defines a `protocol_version` property.
-    """
+    """Encode a message as the map that a frame carries: `{"v": 1, "t": wire_name, ...fields}`."""
     name = _wire_names.get(type(message))
     if name is None:
         raise TypeError(f"{type(message).__name__} is not a registered message type")
-    version = getattr(message, "protocol_version", PROTOCOL_VERSION)
-    return {"v": version, "t": name, **to_plain(message)}
+    return {"v": PROTOCOL_VERSION, "t": name, **to_plain(message)}
 
 
 def decode(frame: dict[str, Any]) -> object:

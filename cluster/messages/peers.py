@@ -12,8 +12,6 @@ from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport
 from pycluster.cluster.messages.local import (
-    PROTOCOL_VERSION,
-    VERSION_WITH_SETTINGS,
     NodeMemory,
     message_class,
 )
@@ -27,11 +25,6 @@ from pycluster.cluster.view import (
     is_hex_id,
 )
 from pycluster.cluster.wire import LATER, wire_names
-
-
-def protocol_version_for(cluster_map: ClusterMap | None) -> int:
-    """Return the protocol version needed for a message that carries this cluster map."""
-    return VERSION_WITH_SETTINGS if cluster_map is not None and cluster_map.has_settings else PROTOCOL_VERSION
 
 
 @attrs.frozen(kw_only=True, order=True)
@@ -97,11 +90,6 @@ class Promise:
     accepted_ballot: Ballot
     accepted: ClusterMap
 
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.accepted)
-
 
 @message_class
 @wire_names(cluster_map="charter")
@@ -113,11 +101,6 @@ class Accept:
 
     ballot: Ballot
     cluster_map: ClusterMap
-
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.cluster_map)
 
 
 @message_class
@@ -325,11 +308,6 @@ class CommittedMap:
     wire_name = "CharterNews"
 
     cluster_map: ClusterMap
-
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.cluster_map)
 
 
 @message_class

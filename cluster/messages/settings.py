@@ -7,7 +7,7 @@ from pycluster.cluster.map.changes import Change
 from pycluster.cluster.map.cluster_map import HostId
 from pycluster.cluster.map.cluster_settings import ClusterSetting, ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.cluster.messages.local import VERSION_WITH_SETTINGS, message_class
+from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.view import is_counter, is_hex_id
 from pycluster.cluster.wire import LATER, wire_names
 
@@ -27,13 +27,6 @@ class ChangeSettingsRequest:
     def changes(self) -> tuple[Change, ...]:
         """The requested cluster map changes."""
         return (self.change,)
-
-    @property
-    def protocol_version(self) -> int:
-        """The protocol version. It keeps buses of earlier releases from handling this message, because they
-        would lose the settings.
-        """
-        return VERSION_WITH_SETTINGS
 
 
 @message_class

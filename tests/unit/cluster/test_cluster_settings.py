@@ -16,18 +16,14 @@ from pycluster.cluster.map.delta import apply_delta, compute_delta
 from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
 from pycluster.cluster.map.setting_limits import SETTINGS_BYTES_MAX
 from pycluster.cluster.messages.local import (
-    VERSION_WITH_SETTINGS,
     BusStatusRequest,
-    decode,
     encode,
 )
-from pycluster.cluster.messages.peers import Accept, Ballot, CommittedMap, Promise
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import ChangeSettingsRequest, SettingsUpdate, WatchSettings
 from pycluster.runtime.frames import FrameStream
 
 CLUSTER_MAP = planned_cluster_map()
-BALLOT = Ballot(number=1, host_id="a" * 40)
 
 
 def apply_settings(cluster_map: ClusterMap, **settings: str) -> ClusterMap:
@@ -106,20 +102,6 @@ def test_delta_stripped_of_its_settings_does_not_apply() -> None:
         apply_delta(CLUSTER_MAP, attrs.evolve(compute_delta(CLUSTER_MAP, with_settings), settings=None))
         is None
     )
-
-
-def test_settings_messages_are_ignored_by_older_hosts() -> None:
-    for cluster_map, version in (
-        (CLUSTER_MAP, 1),
-        (apply_settings(CLUSTER_MAP, hz="20"), VERSION_WITH_SETTINGS),
-    ):
-        for message in (
-            CommittedMap(cluster_map=cluster_map),
-            Accept(ballot=BALLOT, cluster_map=cluster_map),
-            Promise(ballot=BALLOT, accepted_ballot=BALLOT, accepted=cluster_map),
-        ):
-            assert encode(message)["v"] == version
-            assert decode(encode(message)) == message
 
 
 async def test_bus_notifies_the_supervisor_of_settings_changes(spec: BusSpec) -> None:
