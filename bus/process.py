@@ -138,7 +138,6 @@ async def serve(
             tasks.start_soon(bus.watch_lease_page)
             if probation is not None:
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host, probation)
-                bus.conversations.handler.versions = bus.peers.versions
                 await tasks.start(bus.peers.run)
             await tasks.start(partial(trio.serve_listeners, bus.serve_connection, [listener]))
             log.info("the bus is serving %d nodes", len(host.cluster_map.members))

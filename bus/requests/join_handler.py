@@ -15,7 +15,6 @@ from pycluster.cluster.consensus.persistent_state import add_member_changes
 from pycluster.cluster.map.changes import AddHost, AtomicChanges, Change, JoinHost, has_joined
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.host_changes import ChangeHostAddress
-from pycluster.cluster.map.setting_changes import COMPACTING_RELEASE, needs_upgraded_hosts
 from pycluster.cluster.map.slot_changes import AssignSlots
 from pycluster.cluster.messages.join import (
     ClusterInfoReply,
@@ -25,7 +24,6 @@ from pycluster.cluster.messages.join import (
     JoinRequest,
 )
 from pycluster.runtime import clock
-from pycluster.runtime.lifecycle.release import is_outdated
 from pycluster.runtime.member_login import secrets_of
 
 CONFIG_FILE_NAME = "cluster.json"
@@ -103,10 +101,6 @@ class JoinHandler:
         node_ids = frozenset(node.node_id for node in request.nodes)
         if has_joined(cluster_map, peer.host_id, node_ids):
             return JoinReply(cluster_map=cluster_map)
-        if is_outdated(peer.version, COMPACTING_RELEASE) and needs_upgraded_hosts(cluster_map.settings):
-            return JoinReply(
-                problem=f"the cluster's users need release {COMPACTING_RELEASE}; upgrade this host"
-            )
         record = HostRecord(host_id=peer.host_id, bus_host=peer.bus_host, bus_port=peer.bus_port)
         admissions = add_member_changes(cluster_map, request.nodes, peer.host_id, new_id=clock.new_node_id)
         shards = {admission.member.node_id: admission.member.shard_id for admission in admissions}

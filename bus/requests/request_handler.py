@@ -1,7 +1,7 @@
 """Executes requests to the bus, each in its own task so that the session is not blocked."""
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 
 import trio
 
@@ -9,9 +9,7 @@ from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.placement_handler import placement_problem
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.controller.migration import CANCELLED_ERROR, Migration
-from pycluster.cluster.map.changes import AtomicChanges, Change
-from pycluster.cluster.map.cluster_map import HostId
-from pycluster.cluster.map.setting_changes import COMPACTING_RELEASE, CommitSettings
+from pycluster.cluster.map.changes import AtomicChanges
 from pycluster.cluster.messages.local import MessageError
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -31,7 +29,6 @@ from pycluster.cluster.placement.messages import (
     RefusePortReplica,
 )
 from pycluster.runtime import clock
-from pycluster.runtime.lifecycle.release import is_outdated
 
 log = logging.getLogger(__name__)
 
@@ -50,8 +47,6 @@ class RequestHandler:
 
     def __init__(self, runner: HostRunner) -> None:
         self.runner = runner
-        self.versions: Mapping[HostId, str] = {}
-        """A live view of the pycluster version that each other host has reported."""
         self._members = MemberHandler(runner)
         self._tasks: trio.Nursery | None = None
 
@@ -69,7 +64,7 @@ class RequestHandler:
 
     def open_session(self, send: Callable[[object], Awaitable[None]]) -> Session:
         """Open a session that replies through ``send``. The caller must close it when the connection ends."""
-        return Session(self.runner, self._members, self.tasks, send, self.versions)
+        return Session(self.runner, self._members, self.tasks, send)
 
 
 class Session:
@@ -81,10 +76,8 @@ class Session:
         members: MemberHandler,
         tasks: trio.Nursery,
         send: Callable[[object], Awaitable[None]],
-        versions: Mapping[HostId, str],
     ) -> None:
         self._runner = runner
-        self._versions = versions
         self._members = members
         self._tasks = tasks
         self._send = send
@@ -152,17 +145,11 @@ class Session:
         ):
             return problem
         with self._runner.handling_events() as host:
-            proposal = host.propose(self._change_for(request), now_ms=clock.boottime_ms())
+            proposal = host.propose(AtomicChanges(request.changes), now_ms=clock.boottime_ms())
         if proposal is not None:
             with trio.move_on_after(COMMIT_TIMEOUT_S):
                 await self._runner.wait_until(lambda: proposal.is_done)
         return self._runner.commit_error if proposal is None or not proposal.is_done else proposal.problem
-
-    def _change_for(self, request: MapChangeRequest) -> Change:
-        if not isinstance(request, ChangeSettingsRequest):
-            return AtomicChanges(request.changes)
-        others = {host: not is_outdated(each, COMPACTING_RELEASE) for host, each in self._versions.items()}
-        return CommitSettings(request.change, {**others, self._runner.host.host_id: True})
 
     async def _transfer_slots(self, request: TransferSlots) -> str:
         if not await self._runner.wait_until_coordinator():

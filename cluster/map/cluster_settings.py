@@ -15,7 +15,7 @@ from pycluster.cluster.view import is_counter
 from pycluster.cluster.wire import PackedRecord, to_plain
 
 SETTINGS_LENGTH_MAX = 256 * 1024
-"""The total length of all names and values that release 0.8.0 accepts."""
+"""The total length of all names and values above which settings are packed. Map digests depend on it."""
 STORED_BYTES_MAX = 8 * 1024 * 1024
 """The total size that keeps the cluster map within one message. `setting_limits` refuses changes earlier."""
 
@@ -75,7 +75,7 @@ class ClusterSettings(PackedRecord):
 
     @cached_property
     def is_large(self) -> bool:
-        """Whether release 0.8.0 would reject these settings."""
+        """Whether these settings are packed, and are sent as deltas."""
         return sum(len(each.name) + len(each.value) for each in self.entries) > SETTINGS_LENGTH_MAX
 
     @cached_property

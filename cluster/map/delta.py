@@ -31,7 +31,7 @@ class MapDelta:
 
     `digest` is the digest of the complete resulting map. The other fields are as in :class:`ClusterMap`,
     except that `settings`, `placement` and `failover_log` are None if they are unchanged. Settings that are
-    too large for release 0.8.0 travel as `settings_delta` instead.
+    large enough to be packed travel as `settings_delta` instead.
     """
 
     base_version: int = attrs.field(validator=is_counter)

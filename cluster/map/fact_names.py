@@ -10,7 +10,7 @@ START_MARK_PREFIX = f"{FACT_PREFIX}start of "
 """With a user's entry name, the fact that has the version of that entry if a start has committed it."""
 
 BOOKKEEPING_PREFIX = "port -2 "
-"""The prefix of the entries of `deleted_users`. Release 0.8.0 ignores this port."""
+"""The prefix of the entries of `deleted_users`. No port has this number."""
 HORIZON_ENTRY = f"{BOOKKEEPING_PREFIX}horizon"
 LOCAL_USER_PREFIX = f"{BOOKKEEPING_PREFIX}local user "
 REGISTERED_HOST_PREFIX = f"{BOOKKEEPING_PREFIX}registered host "

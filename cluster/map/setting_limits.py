@@ -1,11 +1,10 @@
 """The limits on the cluster-wide users and settings. They never prevent deleting or restricting a user."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from pycluster.cluster.map.changes import ChangeRejectedError
-from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX, ClusterSettings
+from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.fact_names import BOOKKEEPING_PREFIX, LOCAL_USER_PREFIX
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX
 
@@ -51,16 +50,6 @@ def limit_problem(before: Usage, after: Usage, bytes_max: int = SETTINGS_BYTES_M
             f"and they would have {after.size_bytes}; delete unused users or shorten their rules"
         )
     return ""
-
-
-def check_previous_release_limit(after: ClusterSettings, outdated: Sequence[HostRecord]) -> None:
-    """Raise `ChangeRejectedError` if the `outdated` hosts, which may run 0.8.0, would reject the settings."""
-    if outdated and after.is_large:
-        raise ChangeRejectedError(
-            f"the settings size limit is {SETTINGS_LENGTH_MAX} characters, including the names of deleted "
-            f"users, while a host may run release 0.8.0; upgrade, start or remove host "
-            f"{outdated[0].display_name}"
-        )
 
 
 def _usage(settings: ClusterSettings) -> Usage:

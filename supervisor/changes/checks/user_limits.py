@@ -5,15 +5,13 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.map.changes import ChangeRejectedError
-from pycluster.cluster.map.setting_changes import COMPACTING_RELEASE, ChangeSettings, CommitSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.map.setting_limits import Usage, limit_problem
-from pycluster.runtime.lifecycle.release import VERSION, is_outdated
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS
 from pycluster.supervisor.configuration.users import lines_by_name
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.monitoring.host import query_versions
 
 
 def check_user_count(before: Mapping[str, str], after: Mapping[str, str]) -> None:
@@ -39,14 +37,9 @@ def check_restored_users(directory: ClusterDirectory, given: Mapping[str, str]) 
     old, new = (Usage(len(each - {DEFAULT_USER}), 0) for each in (own, own | restored))
     if problem := limit_problem(old, new):
         raise InputError(problem)
-    cluster_map, versions = load_cluster_map(directory), query_versions(directory)
-    reported = versions.hosts if versions else {}
-    is_upgraded = {
-        host_id: not is_outdated(reported.get(host_id, VERSION), COMPACTING_RELEASE)
-        for host_id in cluster_map.hosts_by_id
-    }
+    cluster_map = load_cluster_map(directory)
     change = ChangeSettings(since=cluster_map.settings.version, given=given, is_restore=True)
     try:
-        CommitSettings(change, is_upgraded).apply(attrs.evolve(cluster_map, version=cluster_map.version + 1))
+        change.apply(attrs.evolve(cluster_map, version=cluster_map.version + 1))
     except ChangeRejectedError as exc:
         raise InputError(str(exc)) from exc

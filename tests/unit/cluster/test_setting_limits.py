@@ -1,4 +1,4 @@
-"""The limits on cluster-wide users and settings, and the compaction of tombstones during an upgrade."""
+"""The limits on cluster-wide users and settings, and the compaction of tombstones."""
 
 from collections.abc import Mapping
 
@@ -20,24 +20,17 @@ from pycluster.cluster.map.fact_names import (
     START_MARK_PREFIX,
     TOMBSTONE_PREFIX,
 )
-from pycluster.cluster.map.setting_changes import ChangeSettings, CommitSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
 
 EMPTY = two_host_cluster_map()
 FIRST, SECOND = EMPTY.hosts_by_id
-UPGRADED = {FIRST: True, SECOND: True}
-MARKERS = {REGISTERED_HOST_PREFIX + host_id: "" for host_id in UPGRADED}
+MARKERS = {REGISTERED_HOST_PREFIX + host_id: "" for host_id in EMPTY.hosts_by_id}
 
 
-def commit(
-    before: ClusterMap,
-    given: Mapping[str, str],
-    hosts: Mapping[str, bool] = UPGRADED,
-    *,
-    is_restore: bool = False,
-) -> ClusterMap:
+def commit(before: ClusterMap, given: Mapping[str, str], *, is_restore: bool = False) -> ClusterMap:
     change = ChangeSettings(since=before.settings.version, given=given, is_restore=is_restore)
-    return CommitSettings(change, hosts).apply(attrs.evolve(before, version=before.version + 1))
+    return change.apply(attrs.evolve(before, version=before.version + 1))
 
 
 def full_of_tombstones() -> ClusterMap:
@@ -47,32 +40,19 @@ def full_of_tombstones() -> ClusterMap:
     return attrs.evolve(EMPTY, version=len(entries), settings=settings)
 
 
-@pytest.mark.parametrize("hosts", [{FIRST: True}, {FIRST: True, SECOND: False}], ids=["unknown", "0.8.0"])
-def test_previous_limit_holds_while_a_host_may_run_the_previous_release(hosts: Mapping[str, bool]) -> None:
-    with pytest.raises(
-        ChangeRejectedError, match=f"settings size limit is {SETTINGS_LENGTH_MAX}.*{SECOND:.8}"
-    ):
-        commit(full_of_tombstones(), {"user ada": "on"}, hosts)
-
-
-def test_full_map_accepts_users_after_the_upgrade_and_shrinks_once_all_hosts_have_registered() -> None:
+def test_full_map_accepts_users_and_shrinks_once_all_hosts_have_registered() -> None:
     cluster_map = commit(full_of_tombstones(), {"user ada": "on", REGISTERED_HOST_PREFIX + FIRST: ""})
     assert (cluster_map.settings.is_large, horizon_of(cluster_map.settings)) == (True, 0)
     cluster_map = commit(cluster_map, {REGISTERED_HOST_PREFIX + SECOND: ""})
     assert len(cluster_map.settings.entries) == TOMBSTONES_MAX + len(["ada", "horizon"])
 
 
-@pytest.mark.parametrize(
-    ("hosts", "is_compacted"), [({FIRST: True}, True), ({FIRST: True, SECOND: False}, False)]
-)
-def test_registered_host_blocks_compaction_only_if_it_was_rolled_back(
-    hosts: Mapping[str, bool], is_compacted: bool
-) -> None:
+def test_oldest_tombstone_and_its_start_mark_are_dropped_by_the_next_change() -> None:
     deleted = {f"user {number}": "" for number in range(TOMBSTONES_MAX + 1)}
-    cluster_map = commit(EMPTY, {**MARKERS, **deleted, f"{START_MARK_PREFIX}user 0": "1"}, hosts)
+    cluster_map = commit(EMPTY, {**MARKERS, **deleted, f"{START_MARK_PREFIX}user 0": "1"})
     assert cluster_map.settings.by_name().keys() >= deleted.keys()
-    names = commit(cluster_map, {"hz": "20"}, hosts).settings.by_name()
-    assert [name in names for name in ("user 0", f"{START_MARK_PREFIX}user 0")] == [not is_compacted] * 2
+    names = commit(cluster_map, {"hz": "20"}).settings.by_name()
+    assert [name in names for name in ("user 0", f"{START_MARK_PREFIX}user 0")] == [False, False]
 
 
 def test_entries_about_removed_hosts_are_dropped_except_their_orphaned_duties() -> None:

@@ -17,7 +17,7 @@ from pycluster.bus.requests.user_updates import ValidatedChanges
 from pycluster.cluster.map import deleted_users
 from pycluster.cluster.map.changes import apply_changes
 from pycluster.cluster.map.cluster_settings import ClusterSettings
-from pycluster.cluster.map.setting_changes import ChangeSettings, CommitSettings
+from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.node._engine import Engine
 from pycluster.node.member.cluster_users import ClusterUsers
 from pycluster.runtime.user_lines import lines_of_file
@@ -66,8 +66,7 @@ class Cluster:
             host.catch_up()
 
     def commit(self, change: ChangeSettings) -> None:
-        is_upgraded = dict.fromkeys(self.map.hosts_by_id, True)
-        self.map, rejected = apply_changes(self.map, [CommitSettings(change, is_upgraded)])
+        self.map, rejected = apply_changes(self.map, [change])
         assert not rejected
 
     def set_user(self, name: str, value: str) -> None:
