@@ -16,7 +16,7 @@ from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.node_links import NodeLinks
 from pycluster.bus.requests.node_requests import handle_move_replica, handle_switchover
 from pycluster.bus.requests.placement_handler import send_port_replica
-from pycluster.bus.requests.query_handler import OLDER_VERSION_ERROR, HostQueryHandler
+from pycluster.bus.requests.query_handler import HostQueryHandler
 from pycluster.bus.requests.reachability import handle_reachability
 from pycluster.bus.requests.request_handler import Request, Session
 from pycluster.bus.requests.sessions import SessionManager, reply_sender
@@ -29,7 +29,7 @@ from pycluster.cluster.controller.replication_report import replication_stalls, 
 from pycluster.cluster.controller.view_builder import unavailable_shards
 from pycluster.cluster.host import Host
 from pycluster.cluster.map.cluster_map import HostId, Incarnation
-from pycluster.cluster.messages.findings import FindingsReply, FindingsRequest
+from pycluster.cluster.messages.findings import FindingsReply
 from pycluster.cluster.messages.host_requests import ExecRequest, HostRequest
 from pycluster.cluster.messages.incarnations import MoveRequest, SwitchoverRequest
 from pycluster.cluster.messages.local import (
@@ -59,7 +59,6 @@ from pycluster.cluster.view import UnknownNodeError
 from pycluster.runtime import clock
 from pycluster.runtime.frames import FrameError, FrameStream
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
-from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.state_file import StateFile
 
 log = logging.getLogger(__name__)
@@ -121,10 +120,6 @@ class Bus:
 
     async def query_host(self, query: HostRequest) -> object:
         """Return the reply from the host that a query is addressed to."""
-        version = self.peers.versions.get(query.host_id, "") if self.peers else ""
-        if isinstance(query, FindingsRequest) and version != VERSION and version.startswith("0.6."):
-            # That host would log a warning for each request.
-            return FindingsReply(problem=OLDER_VERSION_ERROR)
         return await self._queries.handle(query, None if self.peers is None else self.peers.connect)
 
     async def watch_lease_page(self) -> None:

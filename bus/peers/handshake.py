@@ -102,8 +102,9 @@ class PeerIdentity:
 
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``version`` is the
-    pycluster version, and ``dialed_host`` is the address to which a client has connected. ``knows`` and
-    ``reads_hidden`` are unused, and only reserve their wire names.
+    pycluster version, and ``dialed_host`` is the address to which a client has connected.
+
+    Never name a field ``knows`` or ``reads_hidden``: release 0.9.0 still checks the types of these two.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)
@@ -112,9 +113,7 @@ class PeerIdentity:
     token: str = attrs.field(default="", validator=max_len(40))
     bus_host: str = attrs.field(default="", validator=is_host)
     bus_port: int = attrs.field(default=0, validator=is_port)
-    knows: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     version: str = attrs.field(default="", validator=max_len(VERSION_CHARS_MAX), metadata={LATER: True})
-    reads_hidden: bool = attrs.field(default=False, metadata={LATER: True})
     dialed_host: str = attrs.field(default="", validator=is_host, metadata={LATER: True})
 
 

@@ -34,8 +34,9 @@ from pycluster.shared_state.restarts import RESTARTS_FILE_NAME
 
 log = logging.getLogger(__name__)
 
-OLDER_VERSION_ERROR = "it runs an older version that does not support this request"
-_NO_REPLY_ERROR = f"either its bus has just exited, or {OLDER_VERSION_ERROR}"
+_NO_REPLY_ERROR = (
+    "either its bus has just exited, or it runs an older version that does not support this request"
+)
 REPLY_TIMEOUT_S = 5.0
 """Timeout for the connection to another host, and again for its reply."""
 HISTORY_BYTES_MAX = 4 * 1024 * 1024

@@ -124,6 +124,7 @@ class PortChangeCommands:
         return result
 
     async def _request(self, request: Mapping[str, object]) -> Mapping[str, Any]:
+        # Only a supervisor of release 0.9.0 reads `node`, and requires it.
         request = {**request, "node": self._node_id, "port": self._plain_port}
         return await request_supervisor(self._directory, request, heartbeat_timeout_s=self._timeout_s)
 

@@ -59,7 +59,7 @@ class ProxyPort:
 
     @staticmethod
     def serialize_all(ports: Iterable[ProxyPort]) -> list[dict[str, Any]]:
-        """Serialize the ports. The default purpose is omitted, because release 0.4.0 rejects the field."""
+        """Serialize the ports. The bus recognizes a general port by its omitted purpose."""
         return [attrs.asdict(each, filter=lambda _field, value: value != "general") for each in ports]
 
     @classmethod

@@ -1,11 +1,10 @@
 """Commits the settings and users that clients change at a plain port or a proxy port to the cluster map.
 
-A proxy sends `CONFIG SET` and `ACL DELUSER` to all of its nodes, as a proxy of 0.8.0 does with `ACL SETUSER`.
-The same change thus arrives several times, also on other hosts. Only the first request commits it. A node
-sends a second request to wait until all nodes have applied the change.
+A proxy sends `CONFIG SET` and `ACL DELUSER` to all of its nodes. The same change thus arrives several times,
+also on other hosts. Only the first request commits it. A node sends a second request to wait until all nodes
+have applied the change.
 """
 
-from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
@@ -43,8 +42,6 @@ APPLY_TIMEOUT_S = 30.0
 """How long a client waits for this host's nodes after the commit. Another change may be in progress."""
 POLL_INTERVAL_S = 0.2
 """Delay between queries of hosts whose nodes have not applied a change."""
-RECENT_COMMITS_MAX = 1_024
-"""The number of commits whose requester is remembered. Only the commits during a pending request matter."""
 
 
 class _Wanted(NamedTuple):
@@ -74,8 +71,6 @@ class PortChanges:
         self._tree = tree
         self._sync = sync
         self._lock = trio.Lock()
-        self._recent: deque[tuple[int, str]] = deque(maxlen=RECENT_COMMITS_MAX)
-        """The version of each recently committed user, and the node that requested it."""
 
     async def commit(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Commit a change, and try to apply it. Raises `SupervisorError` unless it is known to be committed.
@@ -85,18 +80,13 @@ class PortChanges:
         """
         computations = {
             "SetPortSettings": _set_settings,
-            "SetUser": self._set_user,
+            "SetUser": _set_user,
             "DeleteUsers": _delete_users,
         }
         compute = partial(computations[request["t"]], request)
         applied_version = self._sync.version
         async with self._lock:
             outcome = await trio.to_thread.run_sync(self._commit, compute, applied_version)
-            if outcome.changed_count and request["t"] == "SetUser":
-                entries = (await self._tree.load_map()).settings.entries
-                self._recent += (
-                    (each.version, request["node"]) for each in entries if each.name in outcome.names
-                )
         if not outcome.names:
             return {}
         with trio.move_on_after(APPLY_TIMEOUT_S):
@@ -148,19 +138,17 @@ class PortChanges:
                 raise
         return _Outcome(since, entries.keys(), changed_count)
 
-    def _set_user(self, request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
-        name, exists = _decode(request["name"]), request["exists"]
-        before, after = (_rules_of(request[key]) for key in ("before", "after"))
-        key = USER_SETTING_PREFIX + name
-        entry = config.common.get(key)
-        # The node's copy of the user can be outdated, for example by a concurrent change.
-        if entry and (entry.value or exists) and entry.value != before:
-            # A node receives each command once, so only another node can have committed this same command.
-            is_committed = entry.value == after and (entry.version, request["node"]) not in self._recent
-            if not is_committed:
-                after = _apply_rules(config, name, [*map(_decode, request["rules"])])
-        # Rules that change nothing at this node are committed too, because another node may have others.
-        return _Wanted({key: after}, ())
+
+def _set_user(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:
+    name, exists = _decode(request["name"]), request["exists"]
+    before, after = (_rules_of(request[key]) for key in ("before", "after"))
+    key = USER_SETTING_PREFIX + name
+    entry = config.common.get(key)
+    # The node's copy of the user can be outdated, for example by a concurrent change.
+    if entry and (entry.value or exists) and entry.value != before:
+        after = _apply_rules(config, name, [*map(_decode, request["rules"])])
+    # Rules that change nothing at this node are committed too, because another node may have others.
+    return _Wanted({key: after}, ())
 
 
 def _set_settings(request: Mapping[str, Any], config: ClusterConfig) -> _Wanted:

@@ -29,7 +29,7 @@ from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.plan import PlannedNode
-from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.join_files import end_probation, read_probation, write_probation, write_seed
 from pycluster.shared_state.lease_page import read_page
@@ -116,7 +116,9 @@ async def test_repeated_join_adds_the_host_once(tmp_path: Path, no_fsync: None) 
     StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(before, before.voters[0]))
     config = {"secret": SECRET, "bus_secret": SECRET, "settings": {}}
     await trio.Path(tmp_path / "cluster.json").write_text(json.dumps(config))
-    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.8.0")
+    joiner = PeerIdentity(
+        host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version=PREVIOUS_RELEASE
+    )
     replies: list[JoinReply] = []
 
     async def join(node_id: str) -> None:
@@ -211,11 +213,15 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
             "this is cluster cccccccc, not eeeeeeee",
         ),
         (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same host id"),
-        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.8.0"),
+        (
+            PeerIdentity(host_id="d" * 40, bus_port=1),
+            SECRET,
+            f"host dddddddd runs a release before {PREVIOUS_RELEASE}",
+        ),
         (
             PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID, bus_port=1, version="0.5.0"),
             SECRET,
-            "runs a release before 0.8.0. Stop the older hosts",
+            f"runs a release before {PREVIOUS_RELEASE}. Stop the older hosts",
         ),
     ],
 )

@@ -135,7 +135,7 @@ def test_nodes_of_a_redis_port_hold_its_memcached_port(change: Change) -> None:
     assert change("memcached:11212=6379/1").node_listener_ports(6379) == (11212,)
 
 
-def test_default_purpose_is_omitted_for_release_0_4(config: ClusterConfig) -> None:
+def test_default_purpose_is_omitted_because_the_bus_tests_for_its_absence(config: ClusterConfig) -> None:
     stored = json.loads(json.dumps(to_plain(config)))
     for ports in (stored["proxy_ports"], proxy_config(config).to_plain()["ports"]):
         assert [each["port"] for each in ports if "purpose" in each] == [6379, 6380]
