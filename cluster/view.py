@@ -7,7 +7,6 @@ import enum
 import re
 from collections.abc import Mapping
 from functools import cached_property
-from types import MappingProxyType
 from typing import Any, Self
 
 import attrs
@@ -240,7 +239,7 @@ class ClusterView:
 
     @cached_property
     def _nodes_by_id(self) -> Mapping[NodeId, NodeRecord]:
-        return MappingProxyType({node.node_id: node for node in self.nodes})
+        return frozendict({node.node_id: node for node in self.nodes})
 
     @cached_property
     def _nodes_by_shard(self) -> Mapping[ShardId, tuple[NodeRecord, ...]]:
@@ -248,7 +247,7 @@ class ClusterView:
         for node in self.nodes:
             members = shards.get(node.shard_id, ())
             shards[node.shard_id] = (node, *members) if node.role is Role.PRIMARY else (*members, node)
-        return MappingProxyType(shards)
+        return frozendict(shards)
 
     @cached_property
     def sharded(self) -> Self:

@@ -8,7 +8,6 @@ clients retry automatically after that error.
 import socket
 import struct
 from collections.abc import Callable, Mapping, Sequence
-from types import MappingProxyType
 
 import trio
 
@@ -17,7 +16,7 @@ from pycluster.runtime.sockets.client_sockets import port_of
 
 GRACE_PERIOD_S = 2.0
 """How long a shard must be without a primary before clients get a LOADING error."""
-NO_PORTS: Mapping[int, int] = MappingProxyType({})
+NO_PORTS: Mapping[int, int] = frozendict()
 CLIENT_TIMEOUT_S = 1.0
 """Time limit for one client to send a request and read the reply."""
 CLIENTS_MAX = 1_000

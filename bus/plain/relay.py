@@ -9,7 +9,6 @@ import logging
 import socket
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from types import MappingProxyType
 
 import trio
 
@@ -22,7 +21,7 @@ log = logging.getLogger(__name__)
 
 CONTROL_SOCKET_NAME = "relay.sock"
 RESEND_INTERVAL_S = 1.0
-NO_PORTS: Mapping[int, int] = MappingProxyType({})
+NO_PORTS: Mapping[int, int] = frozendict()
 LOOPBACK = "127.0.0.1"
 
 

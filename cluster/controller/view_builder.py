@@ -1,7 +1,6 @@
 """Combines the cluster map with node health to build the view that nodes and clients see."""
 
 from collections.abc import Iterator, Mapping
-from types import MappingProxyType
 
 import attrs
 
@@ -12,7 +11,7 @@ from pycluster.cluster.messages.local import ShardWait
 from pycluster.cluster.messages.peers import NodeGossip
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role, ShardId
 
-NO_WAIT_REASONS: Mapping[ShardId, str] = MappingProxyType({})
+NO_WAIT_REASONS: Mapping[ShardId, str] = frozendict()
 
 RecordCache = dict[NodeId, tuple[tuple[object, ...], NodeRecord]]
 """A cache of the previous view's node records, each stored with the inputs that it was built from."""

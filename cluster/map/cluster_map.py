@@ -9,7 +9,6 @@ import hashlib
 from collections.abc import Collection, Mapping
 from functools import cached_property
 from itertools import pairwise
-from types import MappingProxyType
 
 import attrs
 import cbor2
@@ -306,15 +305,15 @@ class ClusterMap:
 
     @cached_property
     def hosts_by_id(self) -> Mapping[HostId, HostRecord]:
-        return MappingProxyType({host.host_id: host for host in self.hosts})
+        return frozendict({host.host_id: host for host in self.hosts})
 
     @cached_property
     def members_by_id(self) -> Mapping[NodeId, MemberRecord]:
-        return MappingProxyType({member.node_id: member for member in self.members})
+        return frozendict({member.node_id: member for member in self.members})
 
     @cached_property
     def shards_by_id(self) -> Mapping[ShardId, ShardRecord]:
-        return MappingProxyType({shard.shard_id: shard for shard in self.shards})
+        return frozendict({shard.shard_id: shard for shard in self.shards})
 
     @cached_property
     def members_by_shard(self) -> Mapping[ShardId, tuple[MemberRecord, ...]]:
@@ -322,12 +321,12 @@ class ClusterMap:
         found: dict[ShardId, list[MemberRecord]] = {shard.shard_id: [] for shard in self.shards}
         for member in self.members:
             found[member.shard_id].append(member)
-        return MappingProxyType({shard_id: tuple(members) for shard_id, members in found.items()})
+        return frozendict({shard_id: tuple(members) for shard_id, members in found.items()})
 
     @cached_property
     def display_names_by_id(self) -> Mapping[NodeId, str]:
         """The display name of each member, by node id."""
-        return MappingProxyType(display_names(self.members))
+        return frozendict(display_names(self.members))
 
     def shard_of(self, node_id: NodeId) -> ShardRecord | None:
         """Return a member's shard, or None if the node is not a member."""

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Self
 
 import attrs
@@ -15,8 +14,8 @@ from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, is_counter, is_hex_id, is_host
 from pycluster.cluster.wire import LATER, wire_names
 
-NO_SETTINGS: Mapping[str, Mapping[str, str]] = MappingProxyType({})
-NO_PORTS: Mapping[str, int] = MappingProxyType({})
+NO_SETTINGS: Mapping[str, Mapping[str, str]] = frozendict()
+NO_PORTS: Mapping[str, int] = frozendict()
 
 
 @message_class

@@ -1,7 +1,6 @@
 """The messages that query a bus for the software versions of the other hosts and for connection errors."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 import attrs
 
@@ -35,6 +34,6 @@ class Versions:
 
     hosts: Mapping[str, str]
     is_led: bool
-    problems: Mapping[str, str] = attrs.field(default=MappingProxyType({}), metadata={LATER: True})
+    problems: Mapping[str, str] = attrs.field(default=frozendict(), metadata={LATER: True})
     seed_problem: str = attrs.field(default="", metadata={LATER: True})
     claimant: str = attrs.field(default="", metadata={LATER: True})

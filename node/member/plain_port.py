@@ -5,7 +5,6 @@ only the primary accepts clients.
 import os
 import socket
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 
 import trio
 
@@ -19,7 +18,7 @@ DRAIN_TIMEOUT_S = 0.25
 """How long received requests may still run before a switchover. Their replies are delivered even
 after this timeout.
 """
-NO_PORTS: Mapping[int, int] = MappingProxyType({})
+NO_PORTS: Mapping[int, int] = frozendict()
 
 
 class PlainPort:

@@ -5,7 +5,6 @@ import socket
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any
 
 import attrs
@@ -27,7 +26,7 @@ DRAIN_TIMEOUT_S = 8.0
 """How long a client may take to complete its requests in flight, which may have to wait for a failover. When
 the process stops without a successor, new clients wait this long at most.
 """
-NO_CHANNELS: Channels = MappingProxyType({})
+NO_CHANNELS: Channels = frozendict()
 
 
 @attrs.frozen

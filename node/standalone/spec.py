@@ -1,7 +1,6 @@
 """The options of a standalone node. Like `standalone`, this module must not import trio or attrs."""
 
 from collections.abc import Callable, Mapping
-from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import Engine
@@ -39,7 +38,7 @@ class StandaloneSpec(NamedTuple):
     primary: tuple[str, int] | None = None
     saves_by_default: bool = False
     exit_if_save_fails: bool = True
-    renamed: Mapping[str, str] = MappingProxyType({})
+    renamed: Mapping[str, str] = frozendict()
     config_file: str = ""
     settings_file: SettingsFile | None = None
     on_listening: Callable[[], None] = lambda: None

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from types import MappingProxyType
 
 import attrs
 
@@ -35,7 +34,7 @@ NODES_DEFAULT = 6
 REPLICAS_DEFAULT = 1
 PORT_DEFAULT = 7000
 ACK_REPLICAS_MAX = 255
-NO_REMOTE_PRIMARIES: Mapping[int, str] = MappingProxyType({})
+NO_REMOTE_PRIMARIES: Mapping[int, str] = frozendict()
 LOG_FORMAT_DEFAULT: logs.LogFormat = "text"
 
 
