@@ -1,11 +1,12 @@
 """Bloom and cuckoo filter commands, which ``client.bf()`` and ``client.cf()`` provide."""
+# ruff: noqa: N803  some parameters have redis-py's camel-case names
 
 from typing import Any
 
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import OneOrMany, flag_args, flatten_args, options
 from pycluster.client.commands.builders import request
-from pycluster.client.protocol.request import CommandSet, Request, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -13,34 +14,32 @@ class BloomCommands[V: (bytes, str)](CommandSet[V]):
     """Commands for Bloom filters. A filter can report false positives, but no false negatives."""
 
     @command
-    @keyword_aliases(errorRate="error_rate", noScale="no_scale")
     def reserve(
         self,
         key: Argument,
-        error_rate: float,
+        errorRate: float,
         capacity: int,
         expansion: int | None = None,
-        no_scale: bool = False,
+        noScale: bool = False,
     ) -> Request[bool]:
         """Create a filter for ``capacity`` items, and return True. The key must not exist.
 
-        A full filter grows by the factor ``expansion``. With ``no_scale``, it rejects new items instead.
+        A full filter grows by the factor ``expansion``. With ``noScale``, it rejects new items instead.
         """
-        growth = (*options(expansion=expansion), *flag_args(nonscaling=no_scale))
-        return request("BF.RESERVE", key, error_rate, capacity, *growth, decode=replies.as_bool)
+        growth = (*options(expansion=expansion), *flag_args(nonscaling=noScale))
+        return request("BF.RESERVE", key, errorRate, capacity, *growth, decode=replies.as_bool)
 
     @command
-    @keyword_aliases(errorRate="error_rate", noScale="no_scale")
     def create(
         self,
         key: Argument,
-        error_rate: float,
+        errorRate: float,
         capacity: int,
         expansion: int | None = None,
-        no_scale: bool = False,
+        noScale: bool = False,
     ) -> Request[bool]:
         """Alias of :meth:`reserve`."""
-        return BloomCommands.reserve(self, key, error_rate, capacity, expansion, no_scale)
+        return BloomCommands.reserve(self, key, errorRate, capacity, expansion, noScale)
 
     @command
     def add(self, key: Argument, item: Argument) -> Request[bool]:
@@ -53,24 +52,23 @@ class BloomCommands[V: (bytes, str)](CommandSet[V]):
         return request("BF.MADD", key, *items, decode=replies.item_results_decoder(bool))
 
     @command
-    @keyword_aliases(noCreate="no_create", noScale="no_scale")
     def insert(
         self,
         key: Argument,
         items: OneOrMany,
         capacity: int | None = None,
         error: float | None = None,
-        no_create: bool = False,
+        noCreate: bool = False,
         expansion: int | None = None,
-        no_scale: bool = False,
+        noScale: bool = False,
     ) -> Request[list[bool]]:
         """Add items like :meth:`madd`. The options apply if the filter has to be created.
 
-        With ``no_create``, a missing filter is an error.
+        With ``noCreate``, a missing filter is an error.
         """
         args = (
             *options(capacity=capacity, error=error, expansion=expansion),
-            *flag_args(nocreate=no_create, nonscaling=no_scale),
+            *flag_args(nocreate=noCreate, nonscaling=noScale),
             *("ITEMS", *flatten_args(items)),
         )
         return request("BF.INSERT", key, *args, decode=replies.item_results_decoder(bool))
@@ -96,16 +94,14 @@ class BloomCommands[V: (bytes, str)](CommandSet[V]):
         return request("BF.INFO", key, decode=replies.as_str_dict)
 
     @command
-    @keyword_aliases(iter="cursor")
-    def scandump(self, key: Argument, cursor: int) -> Request[tuple[int, bytes]]:
+    def scandump(self, key: Argument, iter: int) -> Request[tuple[int, bytes]]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-        return _scandump("BF.SCANDUMP", key, cursor)
+        return _scandump("BF.SCANDUMP", key, iter)
 
     @command
-    @keyword_aliases(iter="cursor")
-    def loadchunk(self, key: Argument, cursor: int, data: bytes) -> Request[bool]:
+    def loadchunk(self, key: Argument, iter: int, data: bytes) -> Request[bool]:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-        return request("BF.LOADCHUNK", key, cursor, data, decode=replies.as_bool)
+        return request("BF.LOADCHUNK", key, iter, data, decode=replies.as_bool)
 
 
 class CuckooCommands[V: (bytes, str)](CommandSet[V]):
@@ -189,16 +185,14 @@ class CuckooCommands[V: (bytes, str)](CommandSet[V]):
         return request("CF.INFO", key, decode=replies.as_str_dict)
 
     @command
-    @keyword_aliases(iter="cursor")
-    def scandump(self, key: Argument, cursor: int) -> Request[tuple[int, bytes]]:
+    def scandump(self, key: Argument, iter: int) -> Request[tuple[int, bytes]]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-        return _scandump("CF.SCANDUMP", key, cursor)
+        return _scandump("CF.SCANDUMP", key, iter)
 
     @command
-    @keyword_aliases(iter="cursor")
-    def loadchunk(self, key: Argument, cursor: int, data: bytes) -> Request[bool]:
+    def loadchunk(self, key: Argument, iter: int, data: bytes) -> Request[bool]:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-        return request("CF.LOADCHUNK", key, cursor, data, decode=replies.as_bool)
+        return request("CF.LOADCHUNK", key, iter, data, decode=replies.as_bool)
 
 
 def _insert(name: str, key: Argument, items: OneOrMany, capacity: int | None, nocreate: bool) -> Request[Any]:

@@ -16,7 +16,7 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -59,11 +59,10 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         return SplitRequest("TOUCH", keys, READ, replies.sum_parts)
 
     @command
-    @keyword_aliases(name="key", time="seconds")
     def expire(
         self,
-        key: Argument,
-        seconds: Duration,
+        name: Argument,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -74,8 +73,8 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         """Set a key's time to live in seconds.
 
         Args:
-            key: The key to expire.
-            seconds: The time to live, as an integer or a ``timedelta``.
+            name: The key to expire.
+            time: The time to live, as an integer or a ``timedelta``.
             condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
             xx: Set the expiry only if the key already has one.
             gt: Set the expiry only if it is later than the current one.
@@ -85,14 +84,13 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         Returns:
             True if the expiry was set, False if the key does not exist or the condition is not met.
         """
-        return _expire_request("EXPIRE", key, _seconds(seconds), condition, nx=nx, xx=xx, gt=gt, lt=lt)
+        return _expire_request("EXPIRE", name, _seconds(time), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @keyword_aliases(name="key", time="milliseconds")
     def pexpire(
         self,
-        key: Argument,
-        milliseconds: Duration,
+        name: Argument,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -101,16 +99,13 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         nx: bool = False,
     ) -> Request[bool]:
         """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
-        return _expire_request(
-            "PEXPIRE", key, _milliseconds(milliseconds), condition, nx=nx, xx=xx, gt=gt, lt=lt
-        )
+        return _expire_request("PEXPIRE", name, _milliseconds(time), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @keyword_aliases(name="key", when="unix_s")
     def expireat(
         self,
-        key: Argument,
-        unix_s: Timestamp,
+        name: Argument,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -119,16 +114,13 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         nx: bool = False,
     ) -> Request[bool]:
         """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
-        return _expire_request(
-            "EXPIREAT", key, to_unix_seconds(unix_s), condition, nx=nx, xx=xx, gt=gt, lt=lt
-        )
+        return _expire_request("EXPIREAT", name, to_unix_seconds(when), condition, nx=nx, xx=xx, gt=gt, lt=lt)
 
     @command
-    @keyword_aliases(name="key", when="unix_ms")
     def pexpireat(
         self,
-        key: Argument,
-        unix_ms: Timestamp,
+        name: Argument,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -138,28 +130,25 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
     ) -> Request[bool]:
         """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
         return _expire_request(
-            "PEXPIREAT", key, to_unix_milliseconds(unix_ms), condition, nx=nx, xx=xx, gt=gt, lt=lt
+            "PEXPIREAT", name, to_unix_milliseconds(when), condition, nx=nx, xx=xx, gt=gt, lt=lt
         )
 
     @command
-    @keyword_aliases(name="key")
-    def persist(self, key: Argument) -> Request[bool]:
+    def persist(self, name: Argument) -> Request[bool]:
         """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
-        return Request(("PERSIST", key), key, WRITE, replies.as_bool)
+        return Request(("PERSIST", name), name, WRITE, replies.as_bool)
 
     @command
-    @keyword_aliases(name="key")
-    def ttl(self, key: Argument) -> Request[int]:
+    def ttl(self, name: Argument) -> Request[int]:
         """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
         exist.
         """
-        return Request(("TTL", key), key, READ, replies.as_int)
+        return Request(("TTL", name), name, READ, replies.as_int)
 
     @command
-    @keyword_aliases(name="key")
-    def pttl(self, key: Argument) -> Request[int]:
+    def pttl(self, name: Argument) -> Request[int]:
         """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
-        return Request(("PTTL", key), key, READ, replies.as_int)
+        return Request(("PTTL", name), name, READ, replies.as_int)
 
     @command
     def expiretime(self, key: Argument) -> Request[int]:
@@ -176,20 +165,18 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         return Request(("PEXPIRETIME", key), key, READ, replies.as_int)
 
     @command
-    @keyword_aliases(name="key")
-    def type(self, key: Argument) -> Request[str]:
+    def type(self, name: Argument) -> Request[str]:
         """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
-        return Request(("TYPE", key), key, READ, replies.as_str)
+        return Request(("TYPE", name), name, READ, replies.as_str)
 
     @command
-    @keyword_aliases(src="key", dst="new_key")
-    def rename(self, key: Argument, new_key: Argument) -> Request[None]:
-        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+    def rename(self, src: Argument, dst: Argument) -> Request[None]:
+        """Rename a key, overwriting ``dst`` if it exists. Both names must be in the same hash slot.
 
         Raises:
-            ResponseError: ``key`` does not exist.
+            ResponseError: ``src`` does not exist.
         """
-        return Request(("RENAME", key, new_key), key, WRITE, replies.discard)
+        return Request(("RENAME", src, dst), src, WRITE, replies.discard)
 
     @command
     def renamenx(self, src: Argument, dst: Argument) -> Request[bool]:
@@ -224,10 +211,9 @@ class GenericCommands[V: (bytes, str)](CommandSet[V]):
         return request("MEMORY", "USAGE", key, *options(samples=samples))
 
     @command
-    @keyword_aliases(name="key")
-    def dump(self, key: Argument) -> Request[bytes | None]:
+    def dump(self, name: Argument) -> Request[bytes | None]:
         """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
-        return Request(("DUMP", key), key, READ, binary=True)
+        return Request(("DUMP", name), name, READ, binary=True)
 
     @command
     def restore(

@@ -25,11 +25,10 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         """Return how many of the keys exist. A key that is passed twice is counted twice."""
     def touch(self, *keys: Argument) -> int:
         """Update the last access time of the keys and return how many of them exist."""
-    @overload
     def expire(
         self,
-        key: Argument,
-        seconds: Duration,
+        name: Argument,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -40,8 +39,8 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         """Set a key's time to live in seconds.
 
         Args:
-            key: The key to expire.
-            seconds: The time to live, as an integer or a ``timedelta``.
+            name: The key to expire.
+            time: The time to live, as an integer or a ``timedelta``.
             condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
             xx: Set the expiry only if the key already has one.
             gt: Set the expiry only if it is later than the current one.
@@ -51,23 +50,10 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         Returns:
             True if the expiry was set, False if the key does not exist or the condition is not met.
         """
-    @overload
-    def expire(
+    def pexpire(
         self,
         name: Argument,
         time: Duration,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
-    def pexpire(
-        self,
-        key: Argument,
-        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -76,23 +62,10 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> bool:
         """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    def pexpire(
-        self,
-        name: Argument,
-        time: Duration,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
     def expireat(
         self,
-        key: Argument,
-        unix_s: Timestamp,
+        name: Argument,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -101,23 +74,10 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> bool:
         """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    def expireat(
+    def pexpireat(
         self,
         name: Argument,
         when: Timestamp,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
-    def pexpireat(
-        self,
-        key: Argument,
-        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -126,35 +86,14 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> bool:
         """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    def pexpireat(
-        self,
-        name: Argument,
-        when: Timestamp,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
-    def persist(self, key: Argument) -> bool:
+    def persist(self, name: Argument) -> bool:
         """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
-    @overload
-    def persist(self, name: Argument) -> bool: ...
-    @overload
-    def ttl(self, key: Argument) -> int:
+    def ttl(self, name: Argument) -> int:
         """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
         exist.
         """
-    @overload
-    def ttl(self, name: Argument) -> int: ...
-    @overload
-    def pttl(self, key: Argument) -> int:
+    def pttl(self, name: Argument) -> int:
         """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
-    @overload
-    def pttl(self, name: Argument) -> int: ...
     def expiretime(self, key: Argument) -> int:
         """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
         exist.
@@ -163,20 +102,14 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
         exist.
         """
-    @overload
-    def type(self, key: Argument) -> str:
+    def type(self, name: Argument) -> str:
         """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
-    @overload
-    def type(self, name: Argument) -> str: ...
-    @overload
-    def rename(self, key: Argument, new_key: Argument) -> None:
-        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+    def rename(self, src: Argument, dst: Argument) -> None:
+        """Rename a key, overwriting ``dst`` if it exists. Both names must be in the same hash slot.
 
         Raises:
-            ResponseError: ``key`` does not exist.
+            ResponseError: ``src`` does not exist.
         """
-    @overload
-    def rename(self, src: Argument, dst: Argument) -> None: ...
     def renamenx(self, src: Argument, dst: Argument) -> bool:
         """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
     def copy(
@@ -196,11 +129,8 @@ class _BlockingGenericCommands[V: (bytes, str)]:
         """
     def memory_usage(self, key: Argument, samples: int | None = None) -> int | None:
         """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
-    @overload
-    def dump(self, key: Argument) -> bytes | None:
+    def dump(self, name: Argument) -> bytes | None:
         """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
-    @overload
-    def dump(self, name: Argument) -> bytes | None: ...
     def restore(
         self,
         name: Argument,
@@ -227,11 +157,10 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         """Return how many of the keys exist. A key that is passed twice is counted twice."""
     async def touch(self, *keys: Argument) -> int:
         """Update the last access time of the keys and return how many of them exist."""
-    @overload
     async def expire(
         self,
-        key: Argument,
-        seconds: Duration,
+        name: Argument,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -242,8 +171,8 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         """Set a key's time to live in seconds.
 
         Args:
-            key: The key to expire.
-            seconds: The time to live, as an integer or a ``timedelta``.
+            name: The key to expire.
+            time: The time to live, as an integer or a ``timedelta``.
             condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
             xx: Set the expiry only if the key already has one.
             gt: Set the expiry only if it is later than the current one.
@@ -253,23 +182,10 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         Returns:
             True if the expiry was set, False if the key does not exist or the condition is not met.
         """
-    @overload
-    async def expire(
+    async def pexpire(
         self,
         name: Argument,
         time: Duration,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
-    async def pexpire(
-        self,
-        key: Argument,
-        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -278,23 +194,10 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> bool:
         """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    async def pexpire(
-        self,
-        name: Argument,
-        time: Duration,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
     async def expireat(
         self,
-        key: Argument,
-        unix_s: Timestamp,
+        name: Argument,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -303,23 +206,10 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> bool:
         """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    async def expireat(
+    async def pexpireat(
         self,
         name: Argument,
         when: Timestamp,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
-    async def pexpireat(
-        self,
-        key: Argument,
-        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -328,35 +218,14 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> bool:
         """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    async def pexpireat(
-        self,
-        name: Argument,
-        when: Timestamp,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> bool: ...
-    @overload
-    async def persist(self, key: Argument) -> bool:
+    async def persist(self, name: Argument) -> bool:
         """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
-    @overload
-    async def persist(self, name: Argument) -> bool: ...
-    @overload
-    async def ttl(self, key: Argument) -> int:
+    async def ttl(self, name: Argument) -> int:
         """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
         exist.
         """
-    @overload
-    async def ttl(self, name: Argument) -> int: ...
-    @overload
-    async def pttl(self, key: Argument) -> int:
+    async def pttl(self, name: Argument) -> int:
         """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
-    @overload
-    async def pttl(self, name: Argument) -> int: ...
     async def expiretime(self, key: Argument) -> int:
         """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
         exist.
@@ -365,20 +234,14 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
         exist.
         """
-    @overload
-    async def type(self, key: Argument) -> str:
+    async def type(self, name: Argument) -> str:
         """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
-    @overload
-    async def type(self, name: Argument) -> str: ...
-    @overload
-    async def rename(self, key: Argument, new_key: Argument) -> None:
-        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+    async def rename(self, src: Argument, dst: Argument) -> None:
+        """Rename a key, overwriting ``dst`` if it exists. Both names must be in the same hash slot.
 
         Raises:
-            ResponseError: ``key`` does not exist.
+            ResponseError: ``src`` does not exist.
         """
-    @overload
-    async def rename(self, src: Argument, dst: Argument) -> None: ...
     async def renamenx(self, src: Argument, dst: Argument) -> bool:
         """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
     async def copy(
@@ -398,11 +261,8 @@ class _AsyncGenericCommands[V: (bytes, str)]:
         """
     async def memory_usage(self, key: Argument, samples: int | None = None) -> int | None:
         """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
-    @overload
-    async def dump(self, key: Argument) -> bytes | None:
+    async def dump(self, name: Argument) -> bytes | None:
         """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
-    @overload
-    async def dump(self, name: Argument) -> bytes | None: ...
     async def restore(
         self,
         name: Argument,
@@ -429,11 +289,10 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         """Return how many of the keys exist. A key that is passed twice is counted twice."""
     def touch(self, *keys: Argument) -> Queued[int]:
         """Update the last access time of the keys and return how many of them exist."""
-    @overload
     def expire(
         self,
-        key: Argument,
-        seconds: Duration,
+        name: Argument,
+        time: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -444,8 +303,8 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         """Set a key's time to live in seconds.
 
         Args:
-            key: The key to expire.
-            seconds: The time to live, as an integer or a ``timedelta``.
+            name: The key to expire.
+            time: The time to live, as an integer or a ``timedelta``.
             condition: ``"NX"``, ``"XX"``, ``"GT"`` or ``"LT"``. True means NX.
             xx: Set the expiry only if the key already has one.
             gt: Set the expiry only if it is later than the current one.
@@ -455,23 +314,10 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         Returns:
             True if the expiry was set, False if the key does not exist or the condition is not met.
         """
-    @overload
-    def expire(
+    def pexpire(
         self,
         name: Argument,
         time: Duration,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> Queued[bool]: ...
-    @overload
-    def pexpire(
-        self,
-        key: Argument,
-        milliseconds: Duration,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -480,23 +326,10 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> Queued[bool]:
         """Set a key's time to live in milliseconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    def pexpire(
-        self,
-        name: Argument,
-        time: Duration,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> Queued[bool]: ...
-    @overload
     def expireat(
         self,
-        key: Argument,
-        unix_s: Timestamp,
+        name: Argument,
+        when: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -505,23 +338,10 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> Queued[bool]:
         """Expire a key at a Unix time in seconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    def expireat(
+    def pexpireat(
         self,
         name: Argument,
         when: Timestamp,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> Queued[bool]: ...
-    @overload
-    def pexpireat(
-        self,
-        key: Argument,
-        unix_ms: Timestamp,
         condition: ExpireCondition | bool | None = None,
         xx: bool = False,
         gt: bool = False,
@@ -530,35 +350,14 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         nx: bool = False,
     ) -> Queued[bool]:
         """Expire a key at a Unix time in milliseconds. Options and return value are as for :meth:`expire`."""
-    @overload
-    def pexpireat(
-        self,
-        name: Argument,
-        when: Timestamp,
-        condition: ExpireCondition | bool | None = None,
-        xx: bool = False,
-        gt: bool = False,
-        lt: bool = False,
-        *,
-        nx: bool = False,
-    ) -> Queued[bool]: ...
-    @overload
-    def persist(self, key: Argument) -> Queued[bool]:
+    def persist(self, name: Argument) -> Queued[bool]:
         """Remove a key's expiry. Returns False if the key has no expiry or does not exist."""
-    @overload
-    def persist(self, name: Argument) -> Queued[bool]: ...
-    @overload
-    def ttl(self, key: Argument) -> Queued[int]:
+    def ttl(self, name: Argument) -> Queued[int]:
         """Return a key's time to live, rounded to seconds: -1 if it has no expiry, -2 if it does not
         exist.
         """
-    @overload
-    def ttl(self, name: Argument) -> Queued[int]: ...
-    @overload
-    def pttl(self, key: Argument) -> Queued[int]:
+    def pttl(self, name: Argument) -> Queued[int]:
         """Return a key's time to live in milliseconds: -1 if it has no expiry, -2 if it does not exist."""
-    @overload
-    def pttl(self, name: Argument) -> Queued[int]: ...
     def expiretime(self, key: Argument) -> Queued[int]:
         """Return a key's expiry as a Unix time in seconds: -1 if it has none, -2 if the key does not
         exist.
@@ -567,20 +366,14 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         """Return a key's expiry as a Unix time in milliseconds: -1 if it has none, -2 if the key does not
         exist.
         """
-    @overload
-    def type(self, key: Argument) -> Queued[str]:
+    def type(self, name: Argument) -> Queued[str]:
         """Return a key's data type, such as ``"string"``, or ``"none"`` if the key does not exist."""
-    @overload
-    def type(self, name: Argument) -> Queued[str]: ...
-    @overload
-    def rename(self, key: Argument, new_key: Argument) -> Queued[None]:
-        """Rename a key, overwriting ``new_key`` if it exists. Both names must be in the same hash slot.
+    def rename(self, src: Argument, dst: Argument) -> Queued[None]:
+        """Rename a key, overwriting ``dst`` if it exists. Both names must be in the same hash slot.
 
         Raises:
-            ResponseError: ``key`` does not exist.
+            ResponseError: ``src`` does not exist.
         """
-    @overload
-    def rename(self, src: Argument, dst: Argument) -> Queued[None]: ...
     def renamenx(self, src: Argument, dst: Argument) -> Queued[bool]:
         """Rename ``src`` to ``dst`` in the same hash slot. Returns False if ``dst`` already exists."""
     def copy(
@@ -600,11 +393,8 @@ class _QueuedGenericCommands[V: (bytes, str)]:
         """
     def memory_usage(self, key: Argument, samples: int | None = None) -> Queued[int | None]:
         """Return the approximate memory usage of a key in bytes, or None if the key does not exist."""
-    @overload
-    def dump(self, key: Argument) -> Queued[bytes | None]:
+    def dump(self, name: Argument) -> Queued[bytes | None]:
         """Serialize a key's value for :meth:`restore`. Returns bytes, or None if the key does not exist."""
-    @overload
-    def dump(self, name: Argument) -> Queued[bytes | None]: ...
     def restore(
         self,
         name: Argument,
@@ -1764,67 +1554,31 @@ class _QueuedListCommands[V: (bytes, str)]:
         """Return sorted elements like :meth:`sort`. This variant is read-only, so replicas can serve it."""
 
 class _BlockingBloomCommands[V: (bytes, str)]:
-    @overload
     def reserve(
         self,
         key: Argument,
-        error_rate: float,
+        errorRate: float,
         capacity: int,
         expansion: int | None = None,
-        no_scale: bool = False,
+        noScale: bool = False,
     ) -> bool:
         """Create a filter for ``capacity`` items, and return True. The key must not exist.
 
-        A full filter grows by the factor ``expansion``. With ``no_scale``, it rejects new items instead.
+        A full filter grows by the factor ``expansion``. With ``noScale``, it rejects new items instead.
         """
-    @overload
-    def reserve(
+    def create(
         self,
         key: Argument,
         errorRate: float,
         capacity: int,
         expansion: int | None = None,
         noScale: bool = False,
-    ) -> bool: ...
-    @overload
-    def create(
-        self,
-        key: Argument,
-        error_rate: float,
-        capacity: int,
-        expansion: int | None = None,
-        no_scale: bool = False,
     ) -> bool:
         """Alias of :meth:`reserve`."""
-    @overload
-    def create(
-        self,
-        key: Argument,
-        errorRate: float,
-        capacity: int,
-        expansion: int | None = None,
-        noScale: bool = False,
-    ) -> bool: ...
     def add(self, key: Argument, item: Argument) -> bool:
         """Add an item, creating the filter if necessary. Return False if it may have been added before."""
     def madd(self, key: Argument, *items: Argument) -> list[bool]:
         """Add several items like :meth:`add`. If the filter rejects an item, earlier items stay added."""
-    @overload
-    def insert(
-        self,
-        key: Argument,
-        items: OneOrMany,
-        capacity: int | None = None,
-        error: float | None = None,
-        no_create: bool = False,
-        expansion: int | None = None,
-        no_scale: bool = False,
-    ) -> list[bool]:
-        """Add items like :meth:`madd`. The options apply if the filter has to be created.
-
-        With ``no_create``, a missing filter is an error.
-        """
-    @overload
     def insert(
         self,
         key: Argument,
@@ -1834,7 +1588,11 @@ class _BlockingBloomCommands[V: (bytes, str)]:
         noCreate: bool = False,
         expansion: int | None = None,
         noScale: bool = False,
-    ) -> list[bool]: ...
+    ) -> list[bool]:
+        """Add items like :meth:`madd`. The options apply if the filter has to be created.
+
+        With ``noCreate``, a missing filter is an error.
+        """
     def exists(self, key: Argument, item: Argument) -> bool:
         """Return whether the item may have been added. Returns False if the key does not exist."""
     def mexists(self, key: Argument, *items: Argument) -> list[bool]:
@@ -1843,79 +1601,37 @@ class _BlockingBloomCommands[V: (bytes, str)]:
         """Return the number of items that were detected as new when they were added."""
     def info(self, key: Argument) -> dict[str, Any]:
         """Return the filter's parameters and stats, by the server's field names."""
-    @overload
-    def scandump(self, key: Argument, cursor: int) -> tuple[int, bytes]:
+    def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-    @overload
-    def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]: ...
-    @overload
-    def loadchunk(self, key: Argument, cursor: int, data: bytes) -> bool:
+    def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-    @overload
-    def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
 class _AsyncBloomCommands[V: (bytes, str)]:
-    @overload
     async def reserve(
         self,
         key: Argument,
-        error_rate: float,
+        errorRate: float,
         capacity: int,
         expansion: int | None = None,
-        no_scale: bool = False,
+        noScale: bool = False,
     ) -> bool:
         """Create a filter for ``capacity`` items, and return True. The key must not exist.
 
-        A full filter grows by the factor ``expansion``. With ``no_scale``, it rejects new items instead.
+        A full filter grows by the factor ``expansion``. With ``noScale``, it rejects new items instead.
         """
-    @overload
-    async def reserve(
+    async def create(
         self,
         key: Argument,
         errorRate: float,
         capacity: int,
         expansion: int | None = None,
         noScale: bool = False,
-    ) -> bool: ...
-    @overload
-    async def create(
-        self,
-        key: Argument,
-        error_rate: float,
-        capacity: int,
-        expansion: int | None = None,
-        no_scale: bool = False,
     ) -> bool:
         """Alias of :meth:`reserve`."""
-    @overload
-    async def create(
-        self,
-        key: Argument,
-        errorRate: float,
-        capacity: int,
-        expansion: int | None = None,
-        noScale: bool = False,
-    ) -> bool: ...
     async def add(self, key: Argument, item: Argument) -> bool:
         """Add an item, creating the filter if necessary. Return False if it may have been added before."""
     async def madd(self, key: Argument, *items: Argument) -> list[bool]:
         """Add several items like :meth:`add`. If the filter rejects an item, earlier items stay added."""
-    @overload
-    async def insert(
-        self,
-        key: Argument,
-        items: OneOrMany,
-        capacity: int | None = None,
-        error: float | None = None,
-        no_create: bool = False,
-        expansion: int | None = None,
-        no_scale: bool = False,
-    ) -> list[bool]:
-        """Add items like :meth:`madd`. The options apply if the filter has to be created.
-
-        With ``no_create``, a missing filter is an error.
-        """
-    @overload
     async def insert(
         self,
         key: Argument,
@@ -1925,7 +1641,11 @@ class _AsyncBloomCommands[V: (bytes, str)]:
         noCreate: bool = False,
         expansion: int | None = None,
         noScale: bool = False,
-    ) -> list[bool]: ...
+    ) -> list[bool]:
+        """Add items like :meth:`madd`. The options apply if the filter has to be created.
+
+        With ``noCreate``, a missing filter is an error.
+        """
     async def exists(self, key: Argument, item: Argument) -> bool:
         """Return whether the item may have been added. Returns False if the key does not exist."""
     async def mexists(self, key: Argument, *items: Argument) -> list[bool]:
@@ -1934,79 +1654,37 @@ class _AsyncBloomCommands[V: (bytes, str)]:
         """Return the number of items that were detected as new when they were added."""
     async def info(self, key: Argument) -> dict[str, Any]:
         """Return the filter's parameters and stats, by the server's field names."""
-    @overload
-    async def scandump(self, key: Argument, cursor: int) -> tuple[int, bytes]:
+    async def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-    @overload
-    async def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]: ...
-    @overload
-    async def loadchunk(self, key: Argument, cursor: int, data: bytes) -> bool:
+    async def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-    @overload
-    async def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
 class _QueuedBloomCommands[V: (bytes, str)]:
-    @overload
     def reserve(
         self,
         key: Argument,
-        error_rate: float,
+        errorRate: float,
         capacity: int,
         expansion: int | None = None,
-        no_scale: bool = False,
+        noScale: bool = False,
     ) -> Queued[bool]:
         """Create a filter for ``capacity`` items, and return True. The key must not exist.
 
-        A full filter grows by the factor ``expansion``. With ``no_scale``, it rejects new items instead.
+        A full filter grows by the factor ``expansion``. With ``noScale``, it rejects new items instead.
         """
-    @overload
-    def reserve(
+    def create(
         self,
         key: Argument,
         errorRate: float,
         capacity: int,
         expansion: int | None = None,
         noScale: bool = False,
-    ) -> Queued[bool]: ...
-    @overload
-    def create(
-        self,
-        key: Argument,
-        error_rate: float,
-        capacity: int,
-        expansion: int | None = None,
-        no_scale: bool = False,
     ) -> Queued[bool]:
         """Alias of :meth:`reserve`."""
-    @overload
-    def create(
-        self,
-        key: Argument,
-        errorRate: float,
-        capacity: int,
-        expansion: int | None = None,
-        noScale: bool = False,
-    ) -> Queued[bool]: ...
     def add(self, key: Argument, item: Argument) -> Queued[bool]:
         """Add an item, creating the filter if necessary. Return False if it may have been added before."""
     def madd(self, key: Argument, *items: Argument) -> Queued[list[bool]]:
         """Add several items like :meth:`add`. If the filter rejects an item, earlier items stay added."""
-    @overload
-    def insert(
-        self,
-        key: Argument,
-        items: OneOrMany,
-        capacity: int | None = None,
-        error: float | None = None,
-        no_create: bool = False,
-        expansion: int | None = None,
-        no_scale: bool = False,
-    ) -> Queued[list[bool]]:
-        """Add items like :meth:`madd`. The options apply if the filter has to be created.
-
-        With ``no_create``, a missing filter is an error.
-        """
-    @overload
     def insert(
         self,
         key: Argument,
@@ -2016,7 +1694,11 @@ class _QueuedBloomCommands[V: (bytes, str)]:
         noCreate: bool = False,
         expansion: int | None = None,
         noScale: bool = False,
-    ) -> Queued[list[bool]]: ...
+    ) -> Queued[list[bool]]:
+        """Add items like :meth:`madd`. The options apply if the filter has to be created.
+
+        With ``noCreate``, a missing filter is an error.
+        """
     def exists(self, key: Argument, item: Argument) -> Queued[bool]:
         """Return whether the item may have been added. Returns False if the key does not exist."""
     def mexists(self, key: Argument, *items: Argument) -> Queued[list[bool]]:
@@ -2025,16 +1707,10 @@ class _QueuedBloomCommands[V: (bytes, str)]:
         """Return the number of items that were detected as new when they were added."""
     def info(self, key: Argument) -> Queued[dict[str, Any]]:
         """Return the filter's parameters and stats, by the server's field names."""
-    @overload
-    def scandump(self, key: Argument, cursor: int) -> Queued[tuple[int, bytes]]:
+    def scandump(self, key: Argument, iter: int) -> Queued[tuple[int, bytes]]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-    @overload
-    def scandump(self, key: Argument, iter: int) -> Queued[tuple[int, bytes]]: ...
-    @overload
-    def loadchunk(self, key: Argument, cursor: int, data: bytes) -> Queued[bool]:
+    def loadchunk(self, key: Argument, iter: int, data: bytes) -> Queued[bool]:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-    @overload
-    def loadchunk(self, key: Argument, iter: int, data: bytes) -> Queued[bool]: ...
 
 class _BlockingCuckooCommands[V: (bytes, str)]:
     def reserve(
@@ -2080,16 +1756,10 @@ class _BlockingCuckooCommands[V: (bytes, str)]:
         """Return an upper bound for the number of occurrences of an item."""
     def info(self, key: Argument) -> dict[str, Any]:
         """Return the filter's parameters and stats, by the server's field names."""
-    @overload
-    def scandump(self, key: Argument, cursor: int) -> tuple[int, bytes]:
+    def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-    @overload
-    def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]: ...
-    @overload
-    def loadchunk(self, key: Argument, cursor: int, data: bytes) -> bool:
+    def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-    @overload
-    def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
 class _AsyncCuckooCommands[V: (bytes, str)]:
     async def reserve(
@@ -2135,16 +1805,10 @@ class _AsyncCuckooCommands[V: (bytes, str)]:
         """Return an upper bound for the number of occurrences of an item."""
     async def info(self, key: Argument) -> dict[str, Any]:
         """Return the filter's parameters and stats, by the server's field names."""
-    @overload
-    async def scandump(self, key: Argument, cursor: int) -> tuple[int, bytes]:
+    async def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-    @overload
-    async def scandump(self, key: Argument, iter: int) -> tuple[int, bytes]: ...
-    @overload
-    async def loadchunk(self, key: Argument, cursor: int, data: bytes) -> bool:
+    async def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-    @overload
-    async def loadchunk(self, key: Argument, iter: int, data: bytes) -> bool: ...
 
 class _QueuedCuckooCommands[V: (bytes, str)]:
     def reserve(
@@ -2190,16 +1854,10 @@ class _QueuedCuckooCommands[V: (bytes, str)]:
         """Return an upper bound for the number of occurrences of an item."""
     def info(self, key: Argument) -> Queued[dict[str, Any]]:
         """Return the filter's parameters and stats, by the server's field names."""
-    @overload
-    def scandump(self, key: Argument, cursor: int) -> Queued[tuple[int, bytes]]:
+    def scandump(self, key: Argument, iter: int) -> Queued[tuple[int, bytes]]:
         """Return the next cursor and a chunk for :meth:`loadchunk`. A dump starts and ends with cursor 0."""
-    @overload
-    def scandump(self, key: Argument, iter: int) -> Queued[tuple[int, bytes]]: ...
-    @overload
-    def loadchunk(self, key: Argument, cursor: int, data: bytes) -> Queued[bool]:
+    def loadchunk(self, key: Argument, iter: int, data: bytes) -> Queued[bool]:
         """Load a chunk with the cursor that :meth:`scandump` returned with it, and return True."""
-    @overload
-    def loadchunk(self, key: Argument, iter: int, data: bytes) -> Queued[bool]: ...
 
 class _BlockingJsonCommands[V: (bytes, str)]:
     def set(self, name: Argument, path: str, obj: Any, nx: bool = False, xx: bool = False) -> bool:
@@ -2819,18 +2477,11 @@ class _BlockingCountMinCommands[V: (bytes, str)]:
         """Add each increment to the count of its item, and return the new estimates."""
     def query(self, key: Argument, *items: Argument) -> list[int]:
         """Return the estimated count of each item."""
-    @overload
-    def merge(
-        self, destination: Argument, num_keys: int, sources: OneOrMany, weights: Iterable[int] = ()
-    ) -> bool:
-        """Overwrite ``destination`` with the weighted sum of ``num_keys`` sketches, and return True.
+    def merge(self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()) -> bool:
+        """Overwrite ``destKey`` with the weighted sum of ``numKeys`` sketches, and return True.
 
         All sketches must exist, have the same dimensions and be in one hash slot.
         """
-    @overload
-    def merge(
-        self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()
-    ) -> bool: ...
     def info(self, key: Argument) -> dict[str, Any]:
         """Return the sketch's ``width``, ``depth`` and total ``count``."""
 
@@ -2846,18 +2497,13 @@ class _AsyncCountMinCommands[V: (bytes, str)]:
         """Add each increment to the count of its item, and return the new estimates."""
     async def query(self, key: Argument, *items: Argument) -> list[int]:
         """Return the estimated count of each item."""
-    @overload
     async def merge(
-        self, destination: Argument, num_keys: int, sources: OneOrMany, weights: Iterable[int] = ()
+        self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()
     ) -> bool:
-        """Overwrite ``destination`` with the weighted sum of ``num_keys`` sketches, and return True.
+        """Overwrite ``destKey`` with the weighted sum of ``numKeys`` sketches, and return True.
 
         All sketches must exist, have the same dimensions and be in one hash slot.
         """
-    @overload
-    async def merge(
-        self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()
-    ) -> bool: ...
     async def info(self, key: Argument) -> dict[str, Any]:
         """Return the sketch's ``width``, ``depth`` and total ``count``."""
 
@@ -2873,18 +2519,13 @@ class _QueuedCountMinCommands[V: (bytes, str)]:
         """Add each increment to the count of its item, and return the new estimates."""
     def query(self, key: Argument, *items: Argument) -> Queued[list[int]]:
         """Return the estimated count of each item."""
-    @overload
     def merge(
-        self, destination: Argument, num_keys: int, sources: OneOrMany, weights: Iterable[int] = ()
+        self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()
     ) -> Queued[bool]:
-        """Overwrite ``destination`` with the weighted sum of ``num_keys`` sketches, and return True.
+        """Overwrite ``destKey`` with the weighted sum of ``numKeys`` sketches, and return True.
 
         All sketches must exist, have the same dimensions and be in one hash slot.
         """
-    @overload
-    def merge(
-        self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()
-    ) -> Queued[bool]: ...
     def info(self, key: Argument) -> Queued[dict[str, Any]]:
         """Return the sketch's ``width``, ``depth`` and total ``count``."""
 
@@ -4731,15 +4372,12 @@ class _QueuedStreamCommands[V: (bytes, str)]:
         """Return information about each consumer in a group."""
 
 class _BlockingStringCommands[V: (bytes, str)]:
-    @overload
-    def get(self, key: Argument) -> V | None:
+    def get(self, name: Argument) -> V | None:
         """Return the value of a key, or None if the key does not exist."""
-    @overload
-    def get(self, name: Argument) -> V | None: ...
     @overload
     def set(
         self,
-        key: Argument,
+        name: Argument,
         value: Argument,
         ex: Duration | None = ...,
         px: Duration | None = ...,
@@ -4757,7 +4395,7 @@ class _BlockingStringCommands[V: (bytes, str)]:
         """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: The key to set.
+            name: The key to set.
             value: The value to store.
             ex: The time to live in seconds.
             px: The time to live in milliseconds.
@@ -4777,43 +4415,6 @@ class _BlockingStringCommands[V: (bytes, str)]:
             True if the key was set, False if a condition was not met. With ``get``, the previous value or
             None.
         """
-    @overload
-    def set(
-        self,
-        key: Argument,
-        value: Argument,
-        ex: Duration | None = ...,
-        px: Duration | None = ...,
-        nx: bool = ...,
-        xx: bool = ...,
-        keepttl: bool = ...,
-        *,
-        get: Literal[True],
-        exat: Timestamp | None = ...,
-        pxat: Timestamp | None = ...,
-        ifeq: Argument | None = ...,
-        ifne: Argument | None = ...,
-        ifdeq: str | bytes | None = ...,
-        ifdne: str | bytes | None = ...,
-    ) -> V | None: ...
-    @overload
-    def set(
-        self,
-        name: Argument,
-        value: Argument,
-        ex: Duration | None = ...,
-        px: Duration | None = ...,
-        nx: bool = ...,
-        xx: bool = ...,
-        keepttl: bool = ...,
-        get: Literal[False] = ...,
-        exat: Timestamp | None = ...,
-        pxat: Timestamp | None = ...,
-        ifeq: Argument | None = ...,
-        ifne: Argument | None = ...,
-        ifdeq: str | bytes | None = ...,
-        ifdne: str | bytes | None = ...,
-    ) -> bool: ...
     @overload
     def set(
         self,
@@ -4890,43 +4491,16 @@ class _BlockingStringCommands[V: (bytes, str)]:
 
         :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
         """
-    @overload
-    def setex(self, key: Argument, time: Duration, value: Argument) -> bool:
+    def setex(self, name: Argument, time: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time`` seconds, and return True."""
-    @overload
-    def setex(self, name: Argument, time: Duration, value: Argument) -> bool: ...
-    @overload
-    def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> bool:
+    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
-    @overload
-    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> bool: ...
-    @overload
-    def setnx(self, key: Argument, value: Argument) -> bool:
+    def setnx(self, name: Argument, value: Argument) -> bool:
         """Set a key only if it does not exist. Returns True if it was set."""
-    @overload
-    def setnx(self, name: Argument, value: Argument) -> bool: ...
-    @overload
-    def getset(self, key: Argument, value: Argument) -> V | None:
+    def getset(self, name: Argument, value: Argument) -> V | None:
         """Set a key and return its previous value, or None if it did not exist."""
-    @overload
-    def getset(self, name: Argument, value: Argument) -> V | None: ...
-    @overload
-    def getdel(self, key: Argument) -> V | None:
+    def getdel(self, name: Argument) -> V | None:
         """Delete a key and return its value, or None if it did not exist."""
-    @overload
-    def getdel(self, name: Argument) -> V | None: ...
-    @overload
-    def getex(
-        self,
-        key: Argument,
-        ex: Duration | None = None,
-        px: Duration | None = None,
-        exat: Timestamp | None = None,
-        pxat: Timestamp | None = None,
-        persist: bool = False,
-    ) -> V | None:
-        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
-    @overload
     def getex(
         self,
         name: Argument,
@@ -4935,21 +4509,19 @@ class _BlockingStringCommands[V: (bytes, str)]:
         exat: Timestamp | None = None,
         pxat: Timestamp | None = None,
         persist: bool = False,
-    ) -> V | None: ...
+    ) -> V | None:
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
     def mget(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
-    @overload
-    def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None:
+    def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None:
         """Set multiple keys from a mapping.
 
         Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
         some nodes fail, the keys on the other nodes are still set.
         """
-    @overload
-    def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None: ...
     def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     def mset_nonatomic(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> list[bool]:
@@ -4984,65 +4556,35 @@ class _BlockingStringCommands[V: (bytes, str)]:
 
         With ``len``, return its length instead. With ``idx``, return the positions of the matches.
         """
-    @overload
-    def incr(self, key: Argument, by: int = 1) -> int:
-        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    def incr(self, name: Argument, amount: int = 1) -> int: ...
-    @overload
-    def incrby(self, key: Argument, by: int = 1) -> int:
-        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
-    @overload
-    def incrby(self, name: Argument, amount: int = 1) -> int: ...
-    @overload
-    def decr(self, key: Argument, by: int = 1) -> int:
-        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    def decr(self, name: Argument, amount: int = 1) -> int: ...
-    @overload
-    def decrby(self, key: Argument, by: int = 1) -> int:
-        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
-    @overload
-    def decrby(self, name: Argument, amount: int = 1) -> int: ...
+    def incr(self, name: Argument, amount: int = 1) -> int:
+        """Increment an integer by ``amount`` and return the new value. A missing key counts as 0."""
+    def incrby(self, name: Argument, amount: int = 1) -> int:
+        """Increment an integer by ``amount`` and return the new value. This is an alias of :meth:`incr`."""
+    def decr(self, name: Argument, amount: int = 1) -> int:
+        """Decrement an integer by ``amount`` and return the new value. A missing key counts as 0."""
+    def decrby(self, name: Argument, amount: int = 1) -> int:
+        """Decrement an integer by ``amount`` and return the new value. This is an alias of :meth:`decr`."""
     def incr_float(self, key: Argument, by: float) -> float:
         """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    def incrbyfloat(self, key: Argument, by: float = 1.0) -> float:
-        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
-    @overload
-    def incrbyfloat(self, name: Argument, amount: float = 1.0) -> float: ...
+    def incrbyfloat(self, name: Argument, amount: float = 1.0) -> float:
+        """Increment a number by the float ``amount`` and return the new value, like :meth:`incr_float`."""
     def append(self, key: Argument, value: Argument) -> int:
         """Append to a string, creating the key if necessary, and return the new length in bytes."""
-    @overload
-    def strlen(self, key: Argument) -> int:
+    def strlen(self, name: Argument) -> int:
         """Return the length of a string in bytes, or 0 if the key does not exist."""
-    @overload
-    def strlen(self, name: Argument) -> int: ...
     def getrange(self, key: Argument, start: int, end: int) -> V:
         """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
-    @overload
-    def substr(self, key: Argument, start: int, end: int = -1) -> V:
+    def substr(self, name: Argument, start: int, end: int = -1) -> V:
         """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
-    @overload
-    def substr(self, name: Argument, start: int, end: int = -1) -> V: ...
-    @overload
-    def setrange(self, key: Argument, offset: int, value: Argument) -> int:
+    def setrange(self, name: Argument, offset: int, value: Argument) -> int:
         """Overwrite part of a string, starting at ``offset``, and return the new length.
 
         A string that is shorter than ``offset`` is padded with zero bytes first.
         """
-    @overload
-    def setrange(self, name: Argument, offset: int, value: Argument) -> int: ...
-    @overload
-    def getbit(self, key: Argument, offset: int) -> int:
+    def getbit(self, name: Argument, offset: int) -> int:
         """Return the bit (0 or 1) at ``offset`` in a string."""
-    @overload
-    def getbit(self, name: Argument, offset: int) -> int: ...
-    @overload
-    def setbit(self, key: Argument, offset: int, value: int) -> int:
+    def setbit(self, name: Argument, offset: int, value: int) -> int:
         """Set or clear the bit at ``offset`` and return its previous value."""
-    @overload
-    def setbit(self, name: Argument, offset: int, value: int) -> int: ...
     def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> int:
@@ -5073,15 +4615,12 @@ class _BlockingStringCommands[V: (bytes, str)]:
         """Merge the source HyperLogLogs into ``dest`` and return True."""
 
 class _AsyncStringCommands[V: (bytes, str)]:
-    @overload
-    async def get(self, key: Argument) -> V | None:
+    async def get(self, name: Argument) -> V | None:
         """Return the value of a key, or None if the key does not exist."""
-    @overload
-    async def get(self, name: Argument) -> V | None: ...
     @overload
     async def set(
         self,
-        key: Argument,
+        name: Argument,
         value: Argument,
         ex: Duration | None = ...,
         px: Duration | None = ...,
@@ -5099,7 +4638,7 @@ class _AsyncStringCommands[V: (bytes, str)]:
         """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: The key to set.
+            name: The key to set.
             value: The value to store.
             ex: The time to live in seconds.
             px: The time to live in milliseconds.
@@ -5119,43 +4658,6 @@ class _AsyncStringCommands[V: (bytes, str)]:
             True if the key was set, False if a condition was not met. With ``get``, the previous value or
             None.
         """
-    @overload
-    async def set(
-        self,
-        key: Argument,
-        value: Argument,
-        ex: Duration | None = ...,
-        px: Duration | None = ...,
-        nx: bool = ...,
-        xx: bool = ...,
-        keepttl: bool = ...,
-        *,
-        get: Literal[True],
-        exat: Timestamp | None = ...,
-        pxat: Timestamp | None = ...,
-        ifeq: Argument | None = ...,
-        ifne: Argument | None = ...,
-        ifdeq: str | bytes | None = ...,
-        ifdne: str | bytes | None = ...,
-    ) -> V | None: ...
-    @overload
-    async def set(
-        self,
-        name: Argument,
-        value: Argument,
-        ex: Duration | None = ...,
-        px: Duration | None = ...,
-        nx: bool = ...,
-        xx: bool = ...,
-        keepttl: bool = ...,
-        get: Literal[False] = ...,
-        exat: Timestamp | None = ...,
-        pxat: Timestamp | None = ...,
-        ifeq: Argument | None = ...,
-        ifne: Argument | None = ...,
-        ifdeq: str | bytes | None = ...,
-        ifdne: str | bytes | None = ...,
-    ) -> bool: ...
     @overload
     async def set(
         self,
@@ -5232,43 +4734,16 @@ class _AsyncStringCommands[V: (bytes, str)]:
 
         :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
         """
-    @overload
-    async def setex(self, key: Argument, time: Duration, value: Argument) -> bool:
+    async def setex(self, name: Argument, time: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time`` seconds, and return True."""
-    @overload
-    async def setex(self, name: Argument, time: Duration, value: Argument) -> bool: ...
-    @overload
-    async def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> bool:
+    async def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> bool:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
-    @overload
-    async def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> bool: ...
-    @overload
-    async def setnx(self, key: Argument, value: Argument) -> bool:
+    async def setnx(self, name: Argument, value: Argument) -> bool:
         """Set a key only if it does not exist. Returns True if it was set."""
-    @overload
-    async def setnx(self, name: Argument, value: Argument) -> bool: ...
-    @overload
-    async def getset(self, key: Argument, value: Argument) -> V | None:
+    async def getset(self, name: Argument, value: Argument) -> V | None:
         """Set a key and return its previous value, or None if it did not exist."""
-    @overload
-    async def getset(self, name: Argument, value: Argument) -> V | None: ...
-    @overload
-    async def getdel(self, key: Argument) -> V | None:
+    async def getdel(self, name: Argument) -> V | None:
         """Delete a key and return its value, or None if it did not exist."""
-    @overload
-    async def getdel(self, name: Argument) -> V | None: ...
-    @overload
-    async def getex(
-        self,
-        key: Argument,
-        ex: Duration | None = None,
-        px: Duration | None = None,
-        exat: Timestamp | None = None,
-        pxat: Timestamp | None = None,
-        persist: bool = False,
-    ) -> V | None:
-        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
-    @overload
     async def getex(
         self,
         name: Argument,
@@ -5277,21 +4752,19 @@ class _AsyncStringCommands[V: (bytes, str)]:
         exat: Timestamp | None = None,
         pxat: Timestamp | None = None,
         persist: bool = False,
-    ) -> V | None: ...
+    ) -> V | None:
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
     async def mget(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
-    @overload
-    async def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None:
+    async def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None:
         """Set multiple keys from a mapping.
 
         Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
         some nodes fail, the keys on the other nodes are still set.
         """
-    @overload
-    async def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> None: ...
     async def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> list[V | None]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     async def mset_nonatomic(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> list[bool]:
@@ -5326,65 +4799,35 @@ class _AsyncStringCommands[V: (bytes, str)]:
 
         With ``len``, return its length instead. With ``idx``, return the positions of the matches.
         """
-    @overload
-    async def incr(self, key: Argument, by: int = 1) -> int:
-        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    async def incr(self, name: Argument, amount: int = 1) -> int: ...
-    @overload
-    async def incrby(self, key: Argument, by: int = 1) -> int:
-        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
-    @overload
-    async def incrby(self, name: Argument, amount: int = 1) -> int: ...
-    @overload
-    async def decr(self, key: Argument, by: int = 1) -> int:
-        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    async def decr(self, name: Argument, amount: int = 1) -> int: ...
-    @overload
-    async def decrby(self, key: Argument, by: int = 1) -> int:
-        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
-    @overload
-    async def decrby(self, name: Argument, amount: int = 1) -> int: ...
+    async def incr(self, name: Argument, amount: int = 1) -> int:
+        """Increment an integer by ``amount`` and return the new value. A missing key counts as 0."""
+    async def incrby(self, name: Argument, amount: int = 1) -> int:
+        """Increment an integer by ``amount`` and return the new value. This is an alias of :meth:`incr`."""
+    async def decr(self, name: Argument, amount: int = 1) -> int:
+        """Decrement an integer by ``amount`` and return the new value. A missing key counts as 0."""
+    async def decrby(self, name: Argument, amount: int = 1) -> int:
+        """Decrement an integer by ``amount`` and return the new value. This is an alias of :meth:`decr`."""
     async def incr_float(self, key: Argument, by: float) -> float:
         """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    async def incrbyfloat(self, key: Argument, by: float = 1.0) -> float:
-        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
-    @overload
-    async def incrbyfloat(self, name: Argument, amount: float = 1.0) -> float: ...
+    async def incrbyfloat(self, name: Argument, amount: float = 1.0) -> float:
+        """Increment a number by the float ``amount`` and return the new value, like :meth:`incr_float`."""
     async def append(self, key: Argument, value: Argument) -> int:
         """Append to a string, creating the key if necessary, and return the new length in bytes."""
-    @overload
-    async def strlen(self, key: Argument) -> int:
+    async def strlen(self, name: Argument) -> int:
         """Return the length of a string in bytes, or 0 if the key does not exist."""
-    @overload
-    async def strlen(self, name: Argument) -> int: ...
     async def getrange(self, key: Argument, start: int, end: int) -> V:
         """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
-    @overload
-    async def substr(self, key: Argument, start: int, end: int = -1) -> V:
+    async def substr(self, name: Argument, start: int, end: int = -1) -> V:
         """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
-    @overload
-    async def substr(self, name: Argument, start: int, end: int = -1) -> V: ...
-    @overload
-    async def setrange(self, key: Argument, offset: int, value: Argument) -> int:
+    async def setrange(self, name: Argument, offset: int, value: Argument) -> int:
         """Overwrite part of a string, starting at ``offset``, and return the new length.
 
         A string that is shorter than ``offset`` is padded with zero bytes first.
         """
-    @overload
-    async def setrange(self, name: Argument, offset: int, value: Argument) -> int: ...
-    @overload
-    async def getbit(self, key: Argument, offset: int) -> int:
+    async def getbit(self, name: Argument, offset: int) -> int:
         """Return the bit (0 or 1) at ``offset`` in a string."""
-    @overload
-    async def getbit(self, name: Argument, offset: int) -> int: ...
-    @overload
-    async def setbit(self, key: Argument, offset: int, value: int) -> int:
+    async def setbit(self, name: Argument, offset: int, value: int) -> int:
         """Set or clear the bit at ``offset`` and return its previous value."""
-    @overload
-    async def setbit(self, name: Argument, offset: int, value: int) -> int: ...
     async def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> int:
@@ -5415,15 +4858,12 @@ class _AsyncStringCommands[V: (bytes, str)]:
         """Merge the source HyperLogLogs into ``dest`` and return True."""
 
 class _QueuedStringCommands[V: (bytes, str)]:
-    @overload
-    def get(self, key: Argument) -> Queued[V | None]:
+    def get(self, name: Argument) -> Queued[V | None]:
         """Return the value of a key, or None if the key does not exist."""
-    @overload
-    def get(self, name: Argument) -> Queued[V | None]: ...
     @overload
     def set(
         self,
-        key: Argument,
+        name: Argument,
         value: Argument,
         ex: Duration | None = ...,
         px: Duration | None = ...,
@@ -5441,7 +4881,7 @@ class _QueuedStringCommands[V: (bytes, str)]:
         """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: The key to set.
+            name: The key to set.
             value: The value to store.
             ex: The time to live in seconds.
             px: The time to live in milliseconds.
@@ -5461,43 +4901,6 @@ class _QueuedStringCommands[V: (bytes, str)]:
             True if the key was set, False if a condition was not met. With ``get``, the previous value or
             None.
         """
-    @overload
-    def set(
-        self,
-        key: Argument,
-        value: Argument,
-        ex: Duration | None = ...,
-        px: Duration | None = ...,
-        nx: bool = ...,
-        xx: bool = ...,
-        keepttl: bool = ...,
-        *,
-        get: Literal[True],
-        exat: Timestamp | None = ...,
-        pxat: Timestamp | None = ...,
-        ifeq: Argument | None = ...,
-        ifne: Argument | None = ...,
-        ifdeq: str | bytes | None = ...,
-        ifdne: str | bytes | None = ...,
-    ) -> Queued[V | None]: ...
-    @overload
-    def set(
-        self,
-        name: Argument,
-        value: Argument,
-        ex: Duration | None = ...,
-        px: Duration | None = ...,
-        nx: bool = ...,
-        xx: bool = ...,
-        keepttl: bool = ...,
-        get: Literal[False] = ...,
-        exat: Timestamp | None = ...,
-        pxat: Timestamp | None = ...,
-        ifeq: Argument | None = ...,
-        ifne: Argument | None = ...,
-        ifdeq: str | bytes | None = ...,
-        ifdne: str | bytes | None = ...,
-    ) -> Queued[bool]: ...
     @overload
     def set(
         self,
@@ -5574,43 +4977,16 @@ class _QueuedStringCommands[V: (bytes, str)]:
 
         :meth:`set` and :meth:`delex` accept the digest as ``ifdeq`` or ``ifdne``.
         """
-    @overload
-    def setex(self, key: Argument, time: Duration, value: Argument) -> Queued[bool]:
+    def setex(self, name: Argument, time: Duration, value: Argument) -> Queued[bool]:
         """Set a key with a time to live of ``time`` seconds, and return True."""
-    @overload
-    def setex(self, name: Argument, time: Duration, value: Argument) -> Queued[bool]: ...
-    @overload
-    def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> Queued[bool]:
+    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> Queued[bool]:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
-    @overload
-    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> Queued[bool]: ...
-    @overload
-    def setnx(self, key: Argument, value: Argument) -> Queued[bool]:
+    def setnx(self, name: Argument, value: Argument) -> Queued[bool]:
         """Set a key only if it does not exist. Returns True if it was set."""
-    @overload
-    def setnx(self, name: Argument, value: Argument) -> Queued[bool]: ...
-    @overload
-    def getset(self, key: Argument, value: Argument) -> Queued[V | None]:
+    def getset(self, name: Argument, value: Argument) -> Queued[V | None]:
         """Set a key and return its previous value, or None if it did not exist."""
-    @overload
-    def getset(self, name: Argument, value: Argument) -> Queued[V | None]: ...
-    @overload
-    def getdel(self, key: Argument) -> Queued[V | None]:
+    def getdel(self, name: Argument) -> Queued[V | None]:
         """Delete a key and return its value, or None if it did not exist."""
-    @overload
-    def getdel(self, name: Argument) -> Queued[V | None]: ...
-    @overload
-    def getex(
-        self,
-        key: Argument,
-        ex: Duration | None = None,
-        px: Duration | None = None,
-        exat: Timestamp | None = None,
-        pxat: Timestamp | None = None,
-        persist: bool = False,
-    ) -> Queued[V | None]:
-        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
-    @overload
     def getex(
         self,
         name: Argument,
@@ -5619,21 +4995,19 @@ class _QueuedStringCommands[V: (bytes, str)]:
         exat: Timestamp | None = None,
         pxat: Timestamp | None = None,
         persist: bool = False,
-    ) -> Queued[V | None]: ...
+    ) -> Queued[V | None]:
+        """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
     def mget(self, keys: OneOrMany, *args: Argument) -> Queued[list[V | None]]:
         """Return the values of the keys in the order given, with None for each missing key.
 
         Sends one MGET per hash slot, to all nodes concurrently, so the read is not atomic across slots.
         """
-    @overload
-    def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[None]:
+    def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[None]:
         """Set multiple keys from a mapping.
 
         Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
         some nodes fail, the keys on the other nodes are still set.
         """
-    @overload
-    def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> Queued[None]: ...
     def mget_nonatomic(self, keys: OneOrMany, *args: Argument) -> Queued[list[V | None]]:
         """Return the values of the keys in the order given. This is an alias of :meth:`mget`."""
     def mset_nonatomic(
@@ -5670,65 +5044,35 @@ class _QueuedStringCommands[V: (bytes, str)]:
 
         With ``len``, return its length instead. With ``idx``, return the positions of the matches.
         """
-    @overload
-    def incr(self, key: Argument, by: int = 1) -> Queued[int]:
-        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    def incr(self, name: Argument, amount: int = 1) -> Queued[int]: ...
-    @overload
-    def incrby(self, key: Argument, by: int = 1) -> Queued[int]:
-        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
-    @overload
-    def incrby(self, name: Argument, amount: int = 1) -> Queued[int]: ...
-    @overload
-    def decr(self, key: Argument, by: int = 1) -> Queued[int]:
-        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    def decr(self, name: Argument, amount: int = 1) -> Queued[int]: ...
-    @overload
-    def decrby(self, key: Argument, by: int = 1) -> Queued[int]:
-        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
-    @overload
-    def decrby(self, name: Argument, amount: int = 1) -> Queued[int]: ...
+    def incr(self, name: Argument, amount: int = 1) -> Queued[int]:
+        """Increment an integer by ``amount`` and return the new value. A missing key counts as 0."""
+    def incrby(self, name: Argument, amount: int = 1) -> Queued[int]:
+        """Increment an integer by ``amount`` and return the new value. This is an alias of :meth:`incr`."""
+    def decr(self, name: Argument, amount: int = 1) -> Queued[int]:
+        """Decrement an integer by ``amount`` and return the new value. A missing key counts as 0."""
+    def decrby(self, name: Argument, amount: int = 1) -> Queued[int]:
+        """Decrement an integer by ``amount`` and return the new value. This is an alias of :meth:`decr`."""
     def incr_float(self, key: Argument, by: float) -> Queued[float]:
         """Increment a number by the float ``by`` and return the new value. A missing key counts as 0."""
-    @overload
-    def incrbyfloat(self, key: Argument, by: float = 1.0) -> Queued[float]:
-        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
-    @overload
-    def incrbyfloat(self, name: Argument, amount: float = 1.0) -> Queued[float]: ...
+    def incrbyfloat(self, name: Argument, amount: float = 1.0) -> Queued[float]:
+        """Increment a number by the float ``amount`` and return the new value, like :meth:`incr_float`."""
     def append(self, key: Argument, value: Argument) -> Queued[int]:
         """Append to a string, creating the key if necessary, and return the new length in bytes."""
-    @overload
-    def strlen(self, key: Argument) -> Queued[int]:
+    def strlen(self, name: Argument) -> Queued[int]:
         """Return the length of a string in bytes, or 0 if the key does not exist."""
-    @overload
-    def strlen(self, name: Argument) -> Queued[int]: ...
     def getrange(self, key: Argument, start: int, end: int) -> Queued[V]:
         """Return the bytes from ``start`` to ``end``, inclusive. Negative offsets count from the end."""
-    @overload
-    def substr(self, key: Argument, start: int, end: int = -1) -> Queued[V]:
+    def substr(self, name: Argument, start: int, end: int = -1) -> Queued[V]:
         """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
-    @overload
-    def substr(self, name: Argument, start: int, end: int = -1) -> Queued[V]: ...
-    @overload
-    def setrange(self, key: Argument, offset: int, value: Argument) -> Queued[int]:
+    def setrange(self, name: Argument, offset: int, value: Argument) -> Queued[int]:
         """Overwrite part of a string, starting at ``offset``, and return the new length.
 
         A string that is shorter than ``offset`` is padded with zero bytes first.
         """
-    @overload
-    def setrange(self, name: Argument, offset: int, value: Argument) -> Queued[int]: ...
-    @overload
-    def getbit(self, key: Argument, offset: int) -> Queued[int]:
+    def getbit(self, name: Argument, offset: int) -> Queued[int]:
         """Return the bit (0 or 1) at ``offset`` in a string."""
-    @overload
-    def getbit(self, name: Argument, offset: int) -> Queued[int]: ...
-    @overload
-    def setbit(self, key: Argument, offset: int, value: int) -> Queued[int]:
+    def setbit(self, name: Argument, offset: int, value: int) -> Queued[int]:
         """Set or clear the bit at ``offset`` and return its previous value."""
-    @overload
-    def setbit(self, name: Argument, offset: int, value: int) -> Queued[int]: ...
     def bitcount(
         self, key: Argument, start: int | None = None, end: int | None = None, mode: str | None = None
     ) -> Queued[int]:

@@ -1,4 +1,5 @@
 """Count-min sketch, top-k and t-digest commands, which ``cms()``, ``topk()`` and ``tdigest()`` provide."""
+# ruff: noqa: N803  some parameters have redis-py's camel-case names
 
 from collections.abc import Iterable
 from typing import Any
@@ -6,7 +7,7 @@ from typing import Any
 from pycluster.client.commands import replies
 from pycluster.client.commands.arguments import CommandArgs, OneOrMany, flag_args, flatten_args, options
 from pycluster.client.commands.builders import request
-from pycluster.client.protocol.request import CommandSet, Request, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 
 # `TopKCommands` has a method named `list`, which hides the built-in type in its annotations.
@@ -44,17 +45,16 @@ class CountMinCommands[V: (bytes, str)](CommandSet[V]):
         return request("CMS.QUERY", key, *items)
 
     @command
-    @keyword_aliases(destKey="destination", numKeys="num_keys", srcKeys="sources")
     def merge(
-        self, destination: Argument, num_keys: int, sources: OneOrMany, weights: Iterable[int] = ()
+        self, destKey: Argument, numKeys: int, srcKeys: OneOrMany, weights: Iterable[int] = ()
     ) -> Request[bool]:
-        """Overwrite ``destination`` with the weighted sum of ``num_keys`` sketches, and return True.
+        """Overwrite ``destKey`` with the weighted sum of ``numKeys`` sketches, and return True.
 
         All sketches must exist, have the same dimensions and be in one hash slot.
         """
         factors: tuple[int, ...] = tuple(weights)
-        args = flatten_args(sources, ("WEIGHTS", *factors) if factors else ())
-        return request("CMS.MERGE", destination, num_keys, *args, decode=replies.as_bool)
+        args = flatten_args(srcKeys, ("WEIGHTS", *factors) if factors else ())
+        return request("CMS.MERGE", destKey, numKeys, *args, decode=replies.as_bool)
 
     @command
     def info(self, key: Argument) -> Request[dict[str, Any]]:

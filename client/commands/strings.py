@@ -20,7 +20,7 @@ from pycluster.client.commands.arguments import (
 )
 from pycluster.client.commands.builders import request
 from pycluster.client.protocol.command_table import READ, WRITE, Access
-from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command, keyword_aliases
+from pycluster.client.protocol.request import CommandSet, Request, SplitRequest, command
 from pycluster.client.protocol.resp import Argument
 
 
@@ -28,15 +28,14 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
     """Commands on string values, including counters and conditional writes."""
 
     @command
-    @keyword_aliases(name="key")
-    def get(self, key: Argument) -> Request[V | None]:
+    def get(self, name: Argument) -> Request[V | None]:
         """Return the value of a key, or None if the key does not exist."""
-        return Request(("GET", key), key, READ)
+        return Request(("GET", name), name, READ)
 
     @overload
     def set(
         self,
-        key: Argument,
+        name: Argument,
         value: Argument,
         ex: Duration | None = ...,
         px: Duration | None = ...,
@@ -54,7 +53,7 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
     @overload
     def set(
         self,
-        key: Argument,
+        name: Argument,
         value: Argument,
         ex: Duration | None = ...,
         px: Duration | None = ...,
@@ -71,10 +70,9 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         ifdne: str | bytes | None = ...,
     ) -> Request[V | None]: ...
     @command
-    @keyword_aliases(name="key")
     def set(
         self,
-        key: Argument,
+        name: Argument,
         value: Argument,
         ex: Duration | None = None,
         px: Duration | None = None,
@@ -92,7 +90,7 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         """Set a key to a value. Any existing expiry is removed unless ``keepttl`` is set.
 
         Args:
-            key: The key to set.
+            name: The key to set.
             value: The value to store.
             ex: The time to live in seconds.
             px: The time to live in milliseconds.
@@ -112,7 +110,7 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
             True if the key was set, False if a condition was not met. With ``get``, the previous value or
             None.
         """
-        args: tuple[Argument, ...] = ("SET", key, value)
+        args: tuple[Argument, ...] = ("SET", name, value)
         if ex is not None or px is not None or exat is not None or pxat is not None:
             args += expiry_args(ex, px, exat, pxat)
         if keepttl:
@@ -120,11 +118,11 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         if xx:
             args += ("XX",)
         if not (nx or get) and ifeq is None and ifne is None and ifdeq is None and ifdne is None:
-            return Request(args, key, Access.IDEMPOTENT, replies.as_bool)
+            return Request(args, name, Access.IDEMPOTENT, replies.as_bool)
         conditions = {"ifeq": ifeq, "ifne": ifne, "ifdeq": ifdeq, "ifdne": ifdne}
         check_mutually_exclusive(nx=nx, xx=xx, **conditions)
         args += options(**conditions) + flag_args(nx=nx, get=get)
-        return Request(args, key, WRITE, None if get else replies.as_bool)
+        return Request(args, name, WRITE, None if get else replies.as_bool)
 
     @command
     def set_and_get(
@@ -205,40 +203,34 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         return request("DIGEST", name)
 
     @command
-    @keyword_aliases(name="key")
-    def setex(self, key: Argument, time: Duration, value: Argument) -> Request[bool]:
+    def setex(self, name: Argument, time: Duration, value: Argument) -> Request[bool]:
         """Set a key with a time to live of ``time`` seconds, and return True."""
-        return request("SETEX", key, to_seconds(time), value, decode=replies.as_bool)
+        return request("SETEX", name, to_seconds(time), value, decode=replies.as_bool)
 
     @command
-    @keyword_aliases(name="key")
-    def psetex(self, key: Argument, time_ms: Duration, value: Argument) -> Request[bool]:
+    def psetex(self, name: Argument, time_ms: Duration, value: Argument) -> Request[bool]:
         """Set a key with a time to live of ``time_ms`` milliseconds, and return True."""
-        return request("PSETEX", key, to_milliseconds(time_ms), value, decode=replies.as_bool)
+        return request("PSETEX", name, to_milliseconds(time_ms), value, decode=replies.as_bool)
 
     @command
-    @keyword_aliases(name="key")
-    def setnx(self, key: Argument, value: Argument) -> Request[bool]:
+    def setnx(self, name: Argument, value: Argument) -> Request[bool]:
         """Set a key only if it does not exist. Returns True if it was set."""
-        return request("SETNX", key, value, decode=replies.as_bool)
+        return request("SETNX", name, value, decode=replies.as_bool)
 
     @command
-    @keyword_aliases(name="key")
-    def getset(self, key: Argument, value: Argument) -> Request[V | None]:
+    def getset(self, name: Argument, value: Argument) -> Request[V | None]:
         """Set a key and return its previous value, or None if it did not exist."""
-        return request("GETSET", key, value)
+        return request("GETSET", name, value)
 
     @command
-    @keyword_aliases(name="key")
-    def getdel(self, key: Argument) -> Request[V | None]:
+    def getdel(self, name: Argument) -> Request[V | None]:
         """Delete a key and return its value, or None if it did not exist."""
-        return Request(("GETDEL", key), key, WRITE)
+        return Request(("GETDEL", name), name, WRITE)
 
     @command
-    @keyword_aliases(name="key")
     def getex(
         self,
-        key: Argument,
+        name: Argument,
         ex: Duration | None = None,
         px: Duration | None = None,
         exat: Timestamp | None = None,
@@ -248,14 +240,14 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         """Return the value of a key, and set its expiry as in :meth:`set` or remove it (``persist``)."""
         args: tuple[Argument, ...] = (
             "GETEX",
-            key,
+            name,
             *expiry_args(ex, px, exat, pxat),
             *flag_args(persist=persist),
         )
         # A retry returns the same value and sets the same expiry, unless an absolute expiry in the past has
         # deleted the key.
         repeatable = exat is None and pxat is None
-        return Request(args, key, Access.IDEMPOTENT if repeatable else WRITE)
+        return Request(args, name, Access.IDEMPOTENT if repeatable else WRITE)
 
     @command
     def mget(self, keys: OneOrMany, *args: Argument) -> SplitRequest[list[V | None]]:
@@ -266,15 +258,14 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         return SplitRequest("MGET", flatten_args(keys, args), READ, replies.merge_in_order)
 
     @command
-    @keyword_aliases(mapping="values")
-    def mset(self, values: Mapping[str, Argument] | Mapping[bytes, Argument]) -> SplitRequest[None]:
+    def mset(self, mapping: Mapping[str, Argument] | Mapping[bytes, Argument]) -> SplitRequest[None]:
         """Set multiple keys from a mapping.
 
         Sends one MSET per hash slot, to all nodes concurrently, so the write is not atomic across slots. If
         some nodes fail, the keys on the other nodes are still set.
         """
         return SplitRequest(
-            "MSET", flatten_mapping(values), Access.IDEMPOTENT, replies.discard_parts, args_per_key=2
+            "MSET", flatten_mapping(mapping), Access.IDEMPOTENT, replies.discard_parts, args_per_key=2
         )
 
     @command
@@ -336,28 +327,24 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         return request("LCS", key1, key2, *args, decode=replies.flatten_maps if idx else None)
 
     @command
-    @keyword_aliases(name="key", amount="by")
-    def incr(self, key: Argument, by: int = 1) -> Request[int]:
-        """Increment an integer by ``by`` and return the new value. A missing key counts as 0."""
-        return Request(("INCRBY", key, by), key, WRITE, replies.as_int)
+    def incr(self, name: Argument, amount: int = 1) -> Request[int]:
+        """Increment an integer by ``amount`` and return the new value. A missing key counts as 0."""
+        return Request(("INCRBY", name, amount), name, WRITE, replies.as_int)
 
     @command
-    @keyword_aliases(name="key", amount="by")
-    def incrby(self, key: Argument, by: int = 1) -> Request[int]:
-        """Increment an integer by ``by`` and return the new value. This is an alias of :meth:`incr`."""
-        return Request(("INCRBY", key, by), key, WRITE, replies.as_int)
+    def incrby(self, name: Argument, amount: int = 1) -> Request[int]:
+        """Increment an integer by ``amount`` and return the new value. This is an alias of :meth:`incr`."""
+        return Request(("INCRBY", name, amount), name, WRITE, replies.as_int)
 
     @command
-    @keyword_aliases(name="key", amount="by")
-    def decr(self, key: Argument, by: int = 1) -> Request[int]:
-        """Decrement an integer by ``by`` and return the new value. A missing key counts as 0."""
-        return Request(("DECRBY", key, by), key, WRITE, replies.as_int)
+    def decr(self, name: Argument, amount: int = 1) -> Request[int]:
+        """Decrement an integer by ``amount`` and return the new value. A missing key counts as 0."""
+        return Request(("DECRBY", name, amount), name, WRITE, replies.as_int)
 
     @command
-    @keyword_aliases(name="key", amount="by")
-    def decrby(self, key: Argument, by: int = 1) -> Request[int]:
-        """Decrement an integer by ``by`` and return the new value. This is an alias of :meth:`decr`."""
-        return Request(("DECRBY", key, by), key, WRITE, replies.as_int)
+    def decrby(self, name: Argument, amount: int = 1) -> Request[int]:
+        """Decrement an integer by ``amount`` and return the new value. This is an alias of :meth:`decr`."""
+        return Request(("DECRBY", name, amount), name, WRITE, replies.as_int)
 
     @command
     def incr_float(self, key: Argument, by: float) -> Request[float]:
@@ -365,10 +352,9 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.as_float)
 
     @command
-    @keyword_aliases(name="key", amount="by")
-    def incrbyfloat(self, key: Argument, by: float = 1.0) -> Request[float]:
-        """Increment a number by the float ``by`` and return the new value, like :meth:`incr_float`."""
-        return Request(("INCRBYFLOAT", key, by), key, WRITE, replies.as_float)
+    def incrbyfloat(self, name: Argument, amount: float = 1.0) -> Request[float]:
+        """Increment a number by the float ``amount`` and return the new value, like :meth:`incr_float`."""
+        return Request(("INCRBYFLOAT", name, amount), name, WRITE, replies.as_float)
 
     @command
     def append(self, key: Argument, value: Argument) -> Request[int]:
@@ -376,10 +362,9 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         return Request(("APPEND", key, value), key, WRITE, replies.as_int)
 
     @command
-    @keyword_aliases(name="key")
-    def strlen(self, key: Argument) -> Request[int]:
+    def strlen(self, name: Argument) -> Request[int]:
         """Return the length of a string in bytes, or 0 if the key does not exist."""
-        return Request(("STRLEN", key), key, READ, replies.as_int)
+        return Request(("STRLEN", name), name, READ, replies.as_int)
 
     @command
     def getrange(self, key: Argument, start: int, end: int) -> Request[V]:
@@ -387,31 +372,27 @@ class StringCommands[V: (bytes, str)](CommandSet[V]):
         return Request(("GETRANGE", key, start, end), key, READ)
 
     @command
-    @keyword_aliases(name="key")
-    def substr(self, key: Argument, start: int, end: int = -1) -> Request[V]:
+    def substr(self, name: Argument, start: int, end: int = -1) -> Request[V]:
         """Return the bytes from ``start`` to ``end``, inclusive. This is the old name of :meth:`getrange`."""
-        return request("SUBSTR", key, start, end)
+        return request("SUBSTR", name, start, end)
 
     @command
-    @keyword_aliases(name="key")
-    def setrange(self, key: Argument, offset: int, value: Argument) -> Request[int]:
+    def setrange(self, name: Argument, offset: int, value: Argument) -> Request[int]:
         """Overwrite part of a string, starting at ``offset``, and return the new length.
 
         A string that is shorter than ``offset`` is padded with zero bytes first.
         """
-        return Request(("SETRANGE", key, offset, value), key, Access.IDEMPOTENT, replies.as_int)
+        return Request(("SETRANGE", name, offset, value), name, Access.IDEMPOTENT, replies.as_int)
 
     @command
-    @keyword_aliases(name="key")
-    def getbit(self, key: Argument, offset: int) -> Request[int]:
+    def getbit(self, name: Argument, offset: int) -> Request[int]:
         """Return the bit (0 or 1) at ``offset`` in a string."""
-        return request("GETBIT", key, offset)
+        return request("GETBIT", name, offset)
 
     @command
-    @keyword_aliases(name="key")
-    def setbit(self, key: Argument, offset: int, value: int) -> Request[int]:
+    def setbit(self, name: Argument, offset: int, value: int) -> Request[int]:
         """Set or clear the bit at ``offset`` and return its previous value."""
-        return request("SETBIT", key, offset, int(bool(value)))
+        return request("SETBIT", name, offset, int(bool(value)))
 
     @command
     def bitcount(

@@ -325,31 +325,15 @@ def command[B: Callable[..., Operation[Any]]](build: B) -> B:
     return build
 
 
-def keyword_aliases[B: Callable[..., Operation[Any]]](**names: str) -> Callable[[B], B]:
-    """Accept redis-py's keyword names as aliases of a command's parameters. Apply below :func:`command`."""
-
-    def decorate(build: B) -> B:
-        build.names = names  # type: ignore[attr-defined]
-        return build
-
-    return decorate
-
-
 @functools.cache
 def _make_method(build: Callable[..., Operation[Any]]) -> Callable[..., Any]:
     """Wrap a builder in a client method that builds the operation and runs it. All clients share it."""
-    names: dict[str, str] | None = getattr(build, "names", None)
 
     # `self` stays in `args`, so the tuple can be forwarded without copying.
     @functools.wraps(build)
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
-            if not kwargs:
-                operation = build(*args)
-            else:
-                if names:
-                    kwargs = {names.get(name, name): value for name, value in kwargs.items()}
-                operation = build(*args, **kwargs)
+            operation = build(*args, **kwargs) if kwargs else build(*args)
         except UsageError:
             raise
         except _INVALID_ARGUMENT_ERRORS as exc:

@@ -41,7 +41,7 @@ def test_bloom_filter_methods(client: Cluster[str]) -> None:
     assert bloom.create("f", errorRate=0.001, capacity=100, expansion=4) is True
     assert (bloom.add("f", "a"), bloom.add("f", "a")) == (True, False)
     assert bloom.madd("f", "a", 7) == [False, True]
-    assert bloom.insert("f", ["b"], no_create=True) == [True]
+    assert bloom.insert("f", ["b"], noCreate=True) == [True]
     assert bloom.exists("f", "7") is True
     assert bloom.mexists("f", "b", "c") == [True, False]
     assert (bloom.card("f"), bloom.info("f")["Expansion rate"]) == (3, 4)
@@ -50,7 +50,7 @@ def test_bloom_filter_methods(client: Cluster[str]) -> None:
 
 
 def test_item_that_a_full_filter_rejects_raises_and_spares_other_commands(client: Cluster[str]) -> None:
-    client.bf().reserve("full", 0.0001, 2, no_scale=True)
+    client.bf().reserve("full", 0.0001, 2, noScale=True)
     with pytest.raises(ResponseError, match="full"):
         client.bf().madd("full", *"abcd")
     pipeline: Any = client.pipeline(raise_on_error=False)

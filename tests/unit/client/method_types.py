@@ -65,21 +65,6 @@ def _import_sources(module_name: str, module: ast.Module) -> dict[str, str]:
     return found
 
 
-def _decorators(method: ast.FunctionDef) -> dict[str, ast.expr]:
-    return {
-        (node.func if isinstance(node, ast.Call) else node).id: node  # type: ignore[attr-defined]
-        for node in method.decorator_list
-    }
-
-
-def _renamed(method: ast.FunctionDef, names: dict[str, str]) -> ast.FunctionDef:
-    """Return a copy of the method that uses redis-py's parameter names."""
-    alias = copy.deepcopy(method)
-    for parameter in (*alias.args.args, *alias.args.kwonlyargs):
-        parameter.arg = names.get(parameter.arg, parameter.arg)
-    return alias
-
-
 def _render_signature(method: ast.FunctionDef, flavour: str, *, overloaded: bool, documented: bool) -> str:
     """Render one method signature for the given client flavour."""
     one = copy.deepcopy(method)
@@ -98,17 +83,13 @@ def _methods(family: ast.ClassDef, flavour: str) -> Iterator[str]:
     for method in family.body:
         if not isinstance(method, ast.FunctionDef):
             continue
-        decorators = _decorators(method)
+        decorators = {ast.unparse(node) for node in method.decorator_list}
         if "overload" in decorators:
             signatures.setdefault(method.name, []).append(method)
             continue
         if "command" not in decorators:
             continue
         variants = signatures.pop(method.name, [method])
-        renaming = decorators.get("keyword_aliases")
-        if isinstance(renaming, ast.Call):
-            names = {keyword.value.value: str(keyword.arg) for keyword in renaming.keywords}  # type: ignore[attr-defined]
-            variants = [*variants, *(_renamed(variant, names) for variant in variants)]
         for variant in variants:
             documented_variant = copy.deepcopy(variant)
             documented_variant.body = method.body

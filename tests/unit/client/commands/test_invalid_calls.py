@@ -26,7 +26,7 @@ def test_error_names_the_given_and_the_expected_types():
         InvalidCallError, match=r"expire\(str, NoneType\).*expected expire\(key: .*seconds: Duration"
     ):
         client.expire("k", None)
-    with pytest.raises(InvalidCallError, match=r"mset\(list\).*expected mset\(values: Mapping"):
+    with pytest.raises(InvalidCallError, match=r"mset\(list\).*expected mset\(mapping: Mapping"):
         client.mset([("a", 1)])
 
 
@@ -37,12 +37,12 @@ def test_missing_argument_is_still_a_type_error():
 
 def test_method_with_one_parameter_accepts_and_rejects_every_form_of_call():
     pipe = client.pipeline()
-    assert [pipe.get("k").name, pipe.get(key="k").name, pipe.get(name="k").name] == ["GET"] * 3
+    assert [pipe.get("k").name, pipe.get(name="k").name] == ["GET"] * 2
     with pytest.raises(InvalidCallError, match=r"get\(str, int\)"):
         pipe.get("k", 1)
-    with pytest.raises(InvalidCallError, match=r"get\(str, key=str\)"):
-        pipe.get("k", key="k")
-    assert len(pipe) == 3
+    with pytest.raises(InvalidCallError, match=r"get\(str, name=str\)"):
+        pipe.get("k", name="k")
+    assert len(pipe) == 2
 
 
 def test_no_command_raises_a_builtin_error_for_a_wrong_type():

@@ -82,7 +82,7 @@ def test_conflicting_expiry_options_are_rejected() -> None:
 def plain_requests() -> list[Request[Any]]:
     """Build each single-request string and generic command with only its required arguments."""
     found = []
-    placeholders: dict[str, Any] = {"values": {}, "keys": [], "mapping": {"k": 1}}
+    placeholders: dict[str, Any] = {"keys": [], "mapping": {"k": 1}}
     for family in (StringCommands, GenericCommands):
         for build in vars(family).values():
             if not getattr(build, "is_command", False):
