@@ -32,13 +32,8 @@ def proxy_history_id(fields: Mapping[str, str]) -> str:
     """Return an ID that changes when any primary behind a proxy port restarts or is replaced.
 
     Raises:
-        TargetError: a shard did not reply, or the proxy is too old to report the ID.
+        TargetError: a shard did not report its identity.
     """
-    if fields["proxy_shards_reporting"] != fields["proxy_shards"]:
+    if fields["proxy_shards_reporting"] != fields["proxy_shards"] or "proxy_history_id" not in fields:
         raise TargetError("a shard behind the proxy port is not responding")
-    if "proxy_history_id" not in fields:
-        raise TargetError(
-            "the target is a proxy port of pycluster 0.4.0, which hides the loss of keys in a failover: use "
-            "a node's port"
-        )
     return fields["proxy_history_id"]

@@ -91,9 +91,7 @@ class AsyncIteration[V: (bytes, str)](ABC):
             async for page in self._key_pages(cursor):
                 for key in page:
                     yield key
-            # During an upgrade, an older node may have continued the scan. It misreads only a SCAN cursor.
-            if cursor.command == "CLUSTERSCAN" or has_portable_cursors(await self._query_server_info()):
-                return
+            return
         pages = self._verified_pages(
             ALL_SLOTS, lambda: self.primaries, lambda node: self._key_pages(cursor.restarted(), node)
         )
@@ -161,9 +159,7 @@ class AsyncIteration[V: (bytes, str)](ABC):
             async for page in pages_from(cursor):
                 for item in page_items(page):
                     yield item
-            # During an upgrade, an older node may have continued the scan and misread the cursor.
-            if has_portable_cursors(await self._query_server_info(key=name)):
-                return
+            return
         # The process that returned the earlier pages is unknown, so the scan starts again.
         pages = self._verified_pages(1 << key_slot(encode(name)), lambda: (owner(),), lambda _: pages_from(0))
         async for page in pages:

@@ -89,9 +89,7 @@ class Iteration[V: (bytes, str)](ABC):
             for page in self._key_pages(cursor):
                 for key in page:
                     yield key
-            # During an upgrade, an older node may have continued the scan. It misreads only a SCAN cursor.
-            if cursor.command == "CLUSTERSCAN" or has_portable_cursors(self._query_server_info()):
-                return
+            return
         pages = self._verified_pages(
             ALL_SLOTS, lambda: self.primaries, lambda node: self._key_pages(cursor.restarted(), node)
         )
@@ -159,9 +157,7 @@ class Iteration[V: (bytes, str)](ABC):
             for page in pages_from(cursor):
                 for item in page_items(page):
                     yield item
-            # During an upgrade, an older node may have continued the scan and misread the cursor.
-            if has_portable_cursors(self._query_server_info(key=name)):
-                return
+            return
         # The process that returned the earlier pages is unknown, so the scan starts again.
         pages = self._verified_pages(1 << key_slot(encode(name)), lambda: (owner(),), lambda _: pages_from(0))
         for page in pages:

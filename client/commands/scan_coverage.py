@@ -20,7 +20,6 @@ ALL_SLOTS: Final = (1 << SLOT_COUNT) - 1
 ROUNDS_MAX: Final = 5
 """The maximum number of attempts to scan a slot."""
 
-_PORTABLE_CURSORS_SINCE: Final = (0, 5)
 _STALE_CURSOR_PREFIX: Final = "ERR the scan would miss keys"
 _SLOT_RANGE: Final = re.compile(r"(\d+)(?:-(\d+))?")
 _OPEN_SLOT: Final = re.compile(r"\[(\d+)-[<>]-.*")
@@ -30,8 +29,7 @@ def has_portable_cursors(server_info: Mapping[str, Any]) -> bool:
     """Return whether the server with this ``INFO server`` restarts a scan whose cursor is from another
     process.
     """
-    version = re.findall(r"\d+", str(server_info.get("pycluster_version", "")))
-    return tuple(map(int, version)) >= _PORTABLE_CURSORS_SINCE
+    return "pycluster_version" in server_info
 
 
 @attrs.frozen

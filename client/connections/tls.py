@@ -86,7 +86,7 @@ def _check_pem_encoding(path: str) -> None:
         return
     with Path(path).open("rb") as file:
         data = file.read(PEM_CHECK_BYTES_MAX)
-    if "-----BEGIN".encode("utf-16-le") in data or "-----BEGIN".encode("utf-16-be") in data:
+    if "-----BEGIN".encode("utf-16-le") in data:  # big-endian text contains these bytes too
         raise UsageError(f"{path} is encoded in UTF-16, which OpenSSL cannot read; save it as ASCII")
     # OpenSSL skips a byte-order mark only at the start of a file or directly after a PEM block.
     if _MISPLACED_BOM_PATTERN.search(data):

@@ -179,11 +179,6 @@ def is_unknown_to_server(reply: Any) -> bool:
     )
 
 
-def is_notice_rejection(reply: ResponseError) -> bool:
-    """Return whether an error is the reply to ``ONCE REROUTED`` or ``ONCE RETRIED`` from an old release."""
-    return reply.message.startswith("ERR wrong number of arguments for 'once'")
-
-
 def is_token_rejection(reply: Any) -> bool:
     """Return whether a command was rejected because of its token, and was therefore not executed."""
     return isinstance(reply, ResponseError) and (

@@ -39,7 +39,6 @@ from pycluster.client.protocol.tokens import (
     RETRIED_NOTICE,
     TOKENS_PER_CALL_MAX,
     TokenSession,
-    is_notice_rejection,
     is_token_rejection,
 )
 from pycluster.client.routing.batch_items import (
@@ -374,7 +373,7 @@ class Batch:
         overtaking = None
         for item, reply in zip(node_batch.items, replies, strict=False):
             if item is None:
-                if rejection is None and isinstance(reply, ResponseError) and not is_notice_rejection(reply):
+                if rejection is None and isinstance(reply, ResponseError):
                     rejection = reply
                 continue
             if isinstance(reply, ResponseError):

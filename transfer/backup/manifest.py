@@ -14,10 +14,7 @@ from pycluster.transfer.errors import TransferError
 
 MANIFEST_NAME = "backup.json"
 FORMAT_VERSION = 2
-"""The newest manifest format. Increment it when older releases can no longer read a backup.
-
-Only a manifest that `omits_functions` has format 2, so that older releases can read all others.
-"""
+"""The manifest format. Increment it when older releases can no longer read a backup."""
 MANIFEST_BYTES_MAX = 32 << 20
 """The size limit of a manifest."""
 
@@ -135,7 +132,7 @@ class Manifest:
 
     def to_bytes(self) -> bytes:
         """Serialize to JSON. Raises `BackupError` if the result is too large to be read back."""
-        fields = {"format": FORMAT_VERSION if self.omits_functions else 1, **attrs.asdict(self)}
+        fields = {"format": FORMAT_VERSION, **attrs.asdict(self)}
         text = (json.dumps(fields, indent=2) + "\n").encode()
         if len(text) <= MANIFEST_BYTES_MAX:
             return text

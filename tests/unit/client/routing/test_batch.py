@@ -259,8 +259,7 @@ def test_retry_of_a_script_is_announced_if_an_earlier_attempt_may_have_run(is_lo
     one.handle_replies(first, [], failure(A, "reset"), now_ms=0)
     retry = only_node_batch(one, 10_000)
     assert retry.payloads == [RETRIED] * is_lost + first.payloads
-    old_release = error_from_reply("ERR wrong number of arguments for 'once' command")
-    one.handle_replies(retry, [*[old_release] * is_lost, 1], None, now_ms=10_000)
+    one.handle_replies(retry, [*[b"OK"] * is_lost, 1], None, now_ms=10_000)
     assert item.reply == 1
 
 
