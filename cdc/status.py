@@ -8,15 +8,13 @@ import re
 import socket
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final, Literal, Self
+from typing import Any, Final, Literal, Self
 
 from pycluster.cdc.errors import ConfigurationError
 from pycluster.client import Cluster, ClusterError
 from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 from pycluster.runtime import clock
-
-if TYPE_CHECKING:
-    from pycluster.cdc.plan import Plan
+lazy from pycluster.cdc.plan import Plan
 
 log = logging.getLogger(__name__)
 

@@ -1,26 +1,31 @@
-"""Lets a package export names whose modules are imported on first use."""
+"""Makes a package resolve its lazy imports only while forks are deferred."""
 
 import importlib.util
-from collections.abc import Mapping
+import types
+from collections.abc import Callable
 from typing import Any
 
 from pycluster.client.forks import defer_forks
 
 
-@defer_forks()
-def load_export(namespace: dict[str, Any], name: str, module_by_name: Mapping[str, str]) -> Any:
-    """Implement a package's ``__getattr__``: import an exported name or a submodule, and store it.
+def guard_lazy_imports(namespace: dict[str, Any]) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
+    """Take the lazy imports out of a package's globals, and return its ``__getattr__`` and ``__dir__``.
 
-    Args:
-        namespace: The package's globals.
-        name: The missing attribute.
-        module_by_name: The submodule that defines each exported name.
+    Python would resolve them without :func:`defer_forks`. Submodules are also imported on first use.
     """
     package = namespace["__name__"]
-    if name in module_by_name:
-        namespace[name] = getattr(importlib.import_module(f"{package}.{module_by_name[name]}"), name)
-    elif name.isidentifier() and name[0] != "_" and importlib.util.find_spec(f"{package}.{name}") is not None:
-        namespace[name] = importlib.import_module(f"{package}.{name}")
-    else:
-        raise AttributeError(f"module {package!r} has no attribute {name!r}")
-    return namespace[name]
+    lazy: dict[str, Any] = {name: one for name, one in namespace.items() if type(one) is types.LazyImportType}
+    for name in lazy:
+        del namespace[name]
+
+    @defer_forks()
+    def load(name: str) -> Any:
+        if name in lazy:
+            namespace[name] = lazy[name].resolve()
+        elif name.isidentifier() and name[0] != "_" and importlib.util.find_spec(f"{package}.{name}"):
+            namespace[name] = importlib.import_module(f"{package}.{name}")
+        else:
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
+        return namespace[name]
+
+    return load, lambda: sorted({*namespace, *lazy})

@@ -2,7 +2,8 @@
 
 import enum
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict
+lazy import ssl
 
 import attrs
 from attrs.validators import ge, gt, in_, instance_of, optional
@@ -13,8 +14,9 @@ from pycluster.client.events import Event
 from pycluster.client.protocol.tokens import TokenSource
 from pycluster.client.unix_sockets import UnixSockets
 
-if TYPE_CHECKING:
-    import ssl
+# Importing `ssl` is slow. TypedDict and attrs evaluate the annotations of a class, but not its aliases.
+type SSLContext = ssl.SSLContext
+type TLSVersion = ssl.TLSVersion
 
 
 class ReadFrom(enum.Enum):
@@ -47,7 +49,7 @@ class OtherSettings(TypedDict, total=False):
     ssl_password: str | None
     ssl_cert_reqs: str | int | None
     ssl_check_hostname: bool
-    ssl_min_version: ssl.TLSVersion | None
+    ssl_min_version: TLSVersion | None
     ssl_ciphers: str | None
 
 
@@ -68,7 +70,7 @@ class Settings(OtherSettings, total=False):
     read_from: ReadFrom
     zone: str | None
     pipeline_depth_max: int
-    ssl_context: ssl.SSLContext | None
+    ssl_context: SSLContext | None
     unix_sockets: bool
     address_remap: Callable[[tuple[str, int]], tuple[str, int]] | None
     on_event: Callable[[Event], Any] | None
@@ -130,7 +132,7 @@ class ClientOptions:
     read_from: ReadFrom = attrs.field(default=ReadFrom.PRIMARY, converter=ReadFrom)
     zone: str | None = attrs.field(default=None, validator=optional(instance_of(str)))
     pipeline_depth_max: int = attrs.field(default=10_000, validator=[instance_of(int), gt(0)])
-    ssl_context: ssl.SSLContext | None = None
+    ssl_context: SSLContext | None = None
     unix_sockets: bool = True
     address_remap: Callable[[tuple[str, int]], tuple[str, int]] | None = None
     on_event: Callable[[Event], Any] | None = None

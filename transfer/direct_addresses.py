@@ -5,7 +5,6 @@ it.
 """
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -16,10 +15,8 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import multi_host_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.connections.probe import map_concurrently
-
-if TYPE_CHECKING:
-    from pycluster.cluster.map.cluster_map import MemberRecord
-    from pycluster.cluster.view import NodeRecord
+lazy from pycluster.cluster.map.cluster_map import MemberRecord
+lazy from pycluster.cluster.view import NodeRecord
 
 CACHE_TTL_MS = 10_000
 BUS_TIMEOUT_S = 0.5

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pycluster.runtime.bind import connect_host
 from pycluster.runtime.polling import poll
@@ -11,11 +11,9 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.transfer.errors import DisconnectedError, StaleDataError, TransferError
-
-if TYPE_CHECKING:
-    from pycluster.client import Cluster
-    from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-    from pycluster.supervisor.directory.layout import ClusterDirectory
+lazy from pycluster.client.cluster import Cluster
+lazy from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+lazy from pycluster.supervisor.directory.layout import ClusterDirectory
 
 TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
 CONNECT_TIMEOUT_S = 4.0

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import anyio
 
@@ -22,9 +22,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
-
-if TYPE_CHECKING:
-    from pycluster.client.executors.async_executor import AsyncExecutor
+lazy from pycluster.client.executors.async_executor import AsyncExecutor
 
 
 class AsyncIteration[V: (bytes, str)](ABC):

@@ -4,7 +4,7 @@
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pycluster.client.address import Address
 from pycluster.client.commands import info
@@ -22,9 +22,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
-
-if TYPE_CHECKING:
-    from pycluster.client.executors.executor import Executor
+lazy from pycluster.client.executors.executor import Executor
 
 
 class Iteration[V: (bytes, str)](ABC):

@@ -6,7 +6,7 @@ editors.
 
 import functools
 import importlib
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pycluster.client.commands.generic import GenericCommands
 from pycluster.client.commands.geo import GeoCommands
@@ -19,18 +19,16 @@ from pycluster.client.commands.sorted_sets import SortedSetCommands
 from pycluster.client.commands.streams import StreamCommands
 from pycluster.client.commands.strings import StringCommands
 from pycluster.client.forks import defer_forks, preload_for_c_forks
-
-if TYPE_CHECKING:
-    from pycluster.client.commands.namespaces import (
-        BloomNamespace,
-        CountMinNamespace,
-        CuckooNamespace,
-        JsonNamespace,
-        SearchNamespace,
-        TDigestNamespace,
-        TopKNamespace,
-        VectorSetNamespace,
-    )
+lazy from pycluster.client.commands.namespaces import (
+    BloomNamespace,
+    CountMinNamespace,
+    CuckooNamespace,
+    JsonNamespace,
+    SearchNamespace,
+    TDigestNamespace,
+    TopKNamespace,
+    VectorSetNamespace,
+)
 
 
 class BlockingCommands[V: (bytes, str)](

@@ -3,7 +3,8 @@
 import socket
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
+lazy import ssl
 
 import anyio
 import anyio.to_thread
@@ -22,9 +23,6 @@ from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import ClusterError, ConnectionFailedError, TlsError
 from pycluster.client.forks import defer_forks
 from pycluster.runtime.clock import monotonic_ms
-
-if TYPE_CHECKING:
-    import ssl
 
 NEW_CONNECTION: Final = "a new connection"
 

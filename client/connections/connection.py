@@ -4,7 +4,8 @@ import socket
 import struct
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
+lazy import ssl
 
 from pycluster.client.address import Address
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX, Channel
@@ -31,11 +32,7 @@ from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
 from pycluster.client.time_limit import SHORT_WAIT_MS, TimeLimit
 from pycluster.client.unix_sockets import own_address
 from pycluster.runtime import clock
-
-if TYPE_CHECKING:
-    import ssl
-
-    from pycluster.client.connections.tls import TlsSocket
+lazy from pycluster.client.connections.tls import TlsSocket
 
 RECV_TIMEOUT_MS: Final = 2
 """The value of ``SO_RCVTIMEO``. Longer waits continue with `poll`, whose overhead is negligible by then."""

@@ -1,55 +1,51 @@
 """Caches, locks, rate limiters and other common patterns. Each class can be used on its own."""
 
-from typing import TYPE_CHECKING, Any, Final
-
-from pycluster.client.lazy_exports import load_export
-
-if TYPE_CHECKING:
-    from pycluster.client.patterns.cache.async_cache import AsyncCache, AsyncCached
-    from pycluster.client.patterns.cache.async_guard import AsyncPenetrationGuard
-    from pycluster.client.patterns.cache.cache import Cache, Cached
-    from pycluster.client.patterns.cache.guard import PenetrationGuard
-    from pycluster.client.patterns.database.database import Database
-    from pycluster.client.patterns.errors import (
-        JournalFullError,
-        LoadFailedError,
-        LoadTimeoutError,
-        LockError,
-        LockLostError,
-        LockTimeoutError,
-        PatternError,
-        PendingChangeError,
-        RateLimitedError,
-        SerializationError,
-        StaleCacheError,
-        StaleRingWarning,
-        UnpicklableError,
-        UnreadableValueError,
-        WriteBehindError,
-    )
-    from pycluster.client.patterns.freshness.rows import Rows
-    from pycluster.client.patterns.limits.algorithms import Permit
-    from pycluster.client.patterns.limits.async_limits import AsyncSlidingWindow, AsyncTokenBucket
-    from pycluster.client.patterns.limits.limits import SlidingWindow, TokenBucket
-    from pycluster.client.patterns.locks.lock import AsyncLock, Lock
-    from pycluster.client.patterns.locks.locking import Held
-    from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
-    from pycluster.client.patterns.near.near_cache import NearCache
-    from pycluster.client.patterns.semantic.async_semantic_cache import AsyncSemanticCache
-    from pycluster.client.patterns.semantic.entries import SemanticHit
-    from pycluster.client.patterns.semantic.semantic_cache import SemanticCache
-    from pycluster.client.patterns.spreading.async_spread_keys import AsyncSpreadKeys
-    from pycluster.client.patterns.spreading.ring import Ring
-    from pycluster.client.patterns.spreading.ring_client import RingClient
-    from pycluster.client.patterns.spreading.spread_keys import SpreadKeys
-    from pycluster.client.patterns.steps.dropped import dropped_invalidations
-    from pycluster.client.patterns.values.serializers import JSON, MSGPACK, PICKLE, Serializer
-    from pycluster.client.patterns.writing.async_changes import AsyncChanges
-    from pycluster.client.patterns.writing.async_write_through import AsyncWriteThrough
-    from pycluster.client.patterns.writing.changes import Changes
-    from pycluster.client.patterns.writing.journal import Change
-    from pycluster.client.patterns.writing.write_behind import AsyncWriteBehind, WriteBehind
-    from pycluster.client.patterns.writing.write_through import WriteThrough
+from pycluster.client.lazy_exports import guard_lazy_imports
+lazy from pycluster.client.patterns.cache.async_cache import AsyncCache, AsyncCached
+lazy from pycluster.client.patterns.cache.async_guard import AsyncPenetrationGuard
+lazy from pycluster.client.patterns.cache.cache import Cache, Cached
+lazy from pycluster.client.patterns.cache.guard import PenetrationGuard
+lazy from pycluster.client.patterns.database.database import Database
+lazy from pycluster.client.patterns.errors import (
+    JournalFullError,
+    LoadFailedError,
+    LoadTimeoutError,
+    LockError,
+    LockLostError,
+    LockTimeoutError,
+    PatternError,
+    PendingChangeError,
+    RateLimitedError,
+    SerializationError,
+    StaleCacheError,
+    StaleRingWarning,
+    UnpicklableError,
+    UnreadableValueError,
+    WriteBehindError,
+)
+lazy from pycluster.client.patterns.freshness.rows import Rows
+lazy from pycluster.client.patterns.limits.algorithms import Permit
+lazy from pycluster.client.patterns.limits.async_limits import AsyncSlidingWindow, AsyncTokenBucket
+lazy from pycluster.client.patterns.limits.limits import SlidingWindow, TokenBucket
+lazy from pycluster.client.patterns.locks.lock import AsyncLock, Lock
+lazy from pycluster.client.patterns.locks.locking import Held
+lazy from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
+lazy from pycluster.client.patterns.near.near_cache import NearCache
+lazy from pycluster.client.patterns.semantic.async_semantic_cache import AsyncSemanticCache
+lazy from pycluster.client.patterns.semantic.entries import SemanticHit
+lazy from pycluster.client.patterns.semantic.semantic_cache import SemanticCache
+lazy from pycluster.client.patterns.spreading.async_spread_keys import AsyncSpreadKeys
+lazy from pycluster.client.patterns.spreading.ring import Ring
+lazy from pycluster.client.patterns.spreading.ring_client import RingClient
+lazy from pycluster.client.patterns.spreading.spread_keys import SpreadKeys
+lazy from pycluster.client.patterns.steps.dropped import dropped_invalidations
+lazy from pycluster.client.patterns.values.serializers import JSON, MSGPACK, PICKLE, Serializer
+lazy from pycluster.client.patterns.writing.async_changes import AsyncChanges
+lazy from pycluster.client.patterns.writing.async_write_through import AsyncWriteThrough
+lazy from pycluster.client.patterns.writing.changes import Changes
+lazy from pycluster.client.patterns.writing.journal import Change
+lazy from pycluster.client.patterns.writing.write_behind import AsyncWriteBehind, WriteBehind
+lazy from pycluster.client.patterns.writing.write_through import WriteThrough
 
 __all__ = [
     "JSON",
@@ -106,52 +102,4 @@ __all__ = [
     "dropped_invalidations",
 ]
 
-_MODULE_BY_NAME: Final = {
-    **dict.fromkeys(__all__, "errors"),
-    "AsyncCache": "cache.async_cache",
-    "AsyncCached": "cache.async_cache",
-    "AsyncPenetrationGuard": "cache.async_guard",
-    "Cache": "cache.cache",
-    "Cached": "cache.cache",
-    "PenetrationGuard": "cache.guard",
-    "Database": "database.database",
-    "Rows": "freshness.rows",
-    "Permit": "limits.algorithms",
-    "AsyncSlidingWindow": "limits.async_limits",
-    "AsyncTokenBucket": "limits.async_limits",
-    "SlidingWindow": "limits.limits",
-    "TokenBucket": "limits.limits",
-    "AsyncLock": "locks.lock",
-    "Lock": "locks.lock",
-    "Held": "locks.locking",
-    "AsyncNearCache": "near.async_near_cache",
-    "NearCache": "near.near_cache",
-    "AsyncSemanticCache": "semantic.async_semantic_cache",
-    "SemanticHit": "semantic.entries",
-    "SemanticCache": "semantic.semantic_cache",
-    "AsyncSpreadKeys": "spreading.async_spread_keys",
-    "Ring": "spreading.ring",
-    "RingClient": "spreading.ring_client",
-    "SpreadKeys": "spreading.spread_keys",
-    "dropped_invalidations": "steps.dropped",
-    "JSON": "values.serializers",
-    "MSGPACK": "values.serializers",
-    "PICKLE": "values.serializers",
-    "Serializer": "values.serializers",
-    "AsyncChanges": "writing.async_changes",
-    "AsyncWriteThrough": "writing.async_write_through",
-    "Changes": "writing.changes",
-    "Change": "writing.journal",
-    "AsyncWriteBehind": "writing.write_behind",
-    "WriteBehind": "writing.write_behind",
-    "WriteThrough": "writing.write_through",
-}
-"""The submodule that defines each exported name. It is imported on first use."""
-
-
-def __getattr__(name: str) -> Any:
-    return load_export(globals(), name, _MODULE_BY_NAME)
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+__getattr__, __dir__ = guard_lazy_imports(globals())

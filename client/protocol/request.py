@@ -8,8 +8,9 @@ use ``commands/methods.pyi``, which is generated from the same definitions.
 import functools
 import inspect
 from abc import ABC, abstractmethod
+from annotationlib import Format, call_annotate_function
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, ClassVar, Final, Protocol, Self, overload
+from typing import Any, ClassVar, Final, Protocol, Self, get_args, overload
 
 import attrs
 
@@ -318,11 +319,16 @@ _INVALID_ARGUMENT_ERRORS: Final = (TypeError, AttributeError, ValueError, Overfl
 def command[B: Callable[..., Operation[Any]]](build: B) -> B:
     """Mark a request builder in a :class:`CommandSet`, so that it becomes a method of every client."""
     build.is_command = True  # type: ignore[attr-defined]
-    # Make help() show the result type that users get, not the request type.
-    return_annotation = build.__annotations__.get("return", "")
-    if "Request[" in return_annotation:
-        build.__annotations__["return"] = return_annotation.partition("[")[2][:-1]
+    build.__annotate__ = functools.partial(_method_annotations, build.__annotate__)
     return build
+
+
+def _method_annotations(annotate: Any, form: Format) -> dict[str, Any]:
+    """Evaluate a builder's annotations on demand, with the result type in place of the request type."""
+    annotations = call_annotate_function(annotate, form)
+    request = annotations["return"]
+    result = request.partition("[")[2][:-1] if isinstance(request, str) else get_args(request)[0]
+    return annotations | {"return": result}
 
 
 @functools.cache
@@ -367,7 +373,7 @@ def _invalid_call(
     """Build an error that shows the types of the actual arguments next to the method's signature."""
     actual = [type(item).__name__ for item in args[:_TYPES_SHOWN_MAX]]
     actual += [f"{name}={type(item).__name__}" for name, item in kwargs.items()]
-    _self, *parameters = inspect.signature(build).parameters.values()
+    _self, *parameters = inspect.signature(build, annotation_format=Format.STRING).parameters.values()
     expected = ", ".join(str(item).replace("'", "") for item in parameters)
     name = build.__name__
     return InvalidCallError(f"invalid call {name}({', '.join(actual)}): {cause}; expected {name}({expected})")

@@ -7,6 +7,7 @@ import logging
 import re
 import string
 import uuid
+from annotationlib import Format
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -55,7 +56,7 @@ class CallKeys:
         if isinstance(tags, str):
             raise UsageError(f"tags must be a list of templates, not a string; use [{tags!r}]")
         try:
-            self._signature = inspect.signature(function)
+            self._signature = inspect.signature(function, annotation_format=Format.FORWARDREF)
         except ValueError as exc:  # some functions implemented in C have no signature
             raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
         function_name = FunctionName.of(function)

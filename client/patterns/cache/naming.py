@@ -12,6 +12,7 @@ import logging
 import re
 import types
 import uuid
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import PurePath
 from typing import Any, Final
@@ -174,7 +175,11 @@ class FunctionName:
             for position, value in enumerate(function.args):
                 name._add(f"argument {position}", value)
             # A keyword that names a parameter becomes its default, and so is part of each call's key.
-            parameters = inspect.signature(function).parameters if function.keywords else {}
+            parameters = (
+                inspect.signature(function, annotation_format=Format.FORWARDREF).parameters
+                if function.keywords
+                else {}
+            )
             for keyword, value in sorted(function.keywords.items()):
                 if keyword not in parameters or parameters[keyword].default is not value:
                     name._add(keyword, value, is_captured=True)

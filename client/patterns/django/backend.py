@@ -3,7 +3,7 @@
 import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 from django.conf import settings as site
 from django.core.cache.backends.base import (
@@ -33,12 +33,9 @@ from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.outages import assess_failure
-
-if TYPE_CHECKING:
-    from pycluster.client.async_cluster import AsyncCluster
-    from pycluster.client.cluster import Cluster
-    from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
-
+lazy from pycluster.client.async_cluster import AsyncCluster
+lazy from pycluster.client.cluster import Cluster
+lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
 _MAKE_KEY: Final = BaseCache.make_key
 

@@ -3,7 +3,7 @@
 
 import datetime
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Unpack
+from typing import Any, Final, Unpack
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
@@ -19,14 +19,11 @@ from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
-
-if TYPE_CHECKING:
-    from pycluster.client.patterns.cache.policy import PolicySettings
-    from pycluster.client.patterns.django.cached import DjangoCached
-    from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock
-    from pycluster.client.patterns.freshness.rows import DependencySource, Rows
-    from pycluster.client.patterns.steps.durations import Duration
-
+lazy from pycluster.client.patterns.cache.policy import PolicySettings
+lazy from pycluster.client.patterns.django.cached import DjangoCached
+lazy from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock
+lazy from pycluster.client.patterns.freshness.rows import DependencySource, Rows
+lazy from pycluster.client.patterns.steps.durations import Duration
 
 CLEAR_TAG: Final = "django.clear"
 """A tag of all cached results if ``clear()`` cannot recognise the keys that KEY_FUNCTION returns."""

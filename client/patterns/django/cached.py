@@ -2,6 +2,7 @@
 
 import functools
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Concatenate, Self, overload
 
@@ -43,7 +44,11 @@ def make_decorator[**P, R](
     def decorate(function: Callable[P, R]) -> DjangoCached[P, R]:
         is_async = inspect.iscoroutinefunction(function)
         (check_async if is_async else check_blocking)(function)
-        if key is None and next(iter(inspect.signature(function).parameters), None) == "request":
+        if (
+            key is None
+            and next(iter(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters), None)
+            == "request"
+        ):
             raise _view_error(function)
         prefix, serializer = backend._values.tag_prefix, backend._cache_options["serializer"]
         site = CachedFunction(function, key, tags, prefix, cache_policy, registry, serializer, None, depends)

@@ -10,20 +10,18 @@ import asyncio
 import json
 import weakref
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
 from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.forks import check_fork, defer_forks, track_forks
-
-if TYPE_CHECKING:
-    from pycluster.client.async_cluster import AsyncCluster
-    from pycluster.client.cluster import Cluster
-    from pycluster.client.patterns.cache.async_cache import AsyncCache
-    from pycluster.client.patterns.cache.cache import Cache
-    from pycluster.client.patterns.steps.async_driver import AsyncDriver
-    from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+lazy from pycluster.client.async_cluster import AsyncCluster
+lazy from pycluster.client.cluster import Cluster
+lazy from pycluster.client.patterns.cache.async_cache import AsyncCache
+lazy from pycluster.client.patterns.cache.cache import Cache
+lazy from pycluster.client.patterns.steps.async_driver import AsyncDriver
+lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
 type _LoopReference = weakref.ref[asyncio.AbstractEventLoop]
 type NearFactory = Callable[[Any], Any] | None

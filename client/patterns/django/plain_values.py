@@ -3,7 +3,7 @@
 import logging
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
@@ -53,11 +53,11 @@ from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import KeyReads, KeyUnlinks, Request
 from pycluster.client.routing.outages import assess_failure
-
-if TYPE_CHECKING:
-    from pycluster.client.patterns.django.near import SharedNearCache
+lazy from pycluster.client.patterns.django.near import SharedNearCache
 
 log = logging.getLogger(__name__)
+
+type _Near = SharedNearCache | None  # attrs would import the class to evaluate an annotation
 
 _INCREMENT_SCRIPT: Final = Script(
     """
@@ -116,7 +116,7 @@ class PlainValues:
 
     values: ValueCodec
     tag_prefix: str = ""
-    near: SharedNearCache | None = None
+    near: _Near = None
     may_clear_by_script: bool = attrs.field(default=True, init=False)
     _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
     _unreadable: deque[str] = attrs.field(factory=lambda: deque(maxlen=_UNREADABLE_KEYS_MAX), init=False)

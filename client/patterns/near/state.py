@@ -8,7 +8,7 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from typing import Any, Final, TypedDict
 
 import attrs
 
@@ -21,9 +21,8 @@ from pycluster.client.patterns.near.tracking import Command, TrackingConnection
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import canonical_key
 from pycluster.runtime import clock
-
-if TYPE_CHECKING:
-    from pycluster.client import AsyncCluster, Cluster
+lazy from pycluster.client.async_cluster import AsyncCluster
+lazy from pycluster.client.cluster import Cluster
 
 log = logging.getLogger(__name__)
 

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, Literal, get_args
+from typing import Any, Final, Literal, get_args
 
 import attrs
 
@@ -13,10 +13,8 @@ from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.client.routing.outages import assess_failure
-
-if TYPE_CHECKING:
-    from pycluster.client.async_cluster import AsyncCluster
-    from pycluster.client.cluster import Cluster
+lazy from pycluster.client.async_cluster import AsyncCluster
+lazy from pycluster.client.cluster import Cluster
 
 log: Final = logging.getLogger(__name__)
 

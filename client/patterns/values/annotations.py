@@ -6,6 +6,7 @@ import operator
 import re
 import types
 import typing
+from annotationlib import Format, call_annotate_function, get_annotations
 from collections.abc import Callable
 from typing import Any
 
@@ -36,14 +37,17 @@ def return_type(function: Callable[..., Any], receiver: type | None = None, *, a
         function = function.__func__
     if not inspect.isfunction(function):
         return Any
-    annotation = function.__annotations__.get("return", Any)
+    annotation = get_annotations(function, format=Format.FORWARDREF).get("return", Any)
     if annotation is Any:
         return Any
     owner = function.__qualname__.rpartition(".")[0]
     owner_name = owner.rpartition(".")[2]
     # After a reload the module still has the previous class of this name, so evaluation would not fail.
-    if not at_call and owner_name.isidentifier() and re.search(rf"\b({owner_name}|Self)\b", str(annotation)):
-        raise UnresolvedAnnotationError(f"{owner} is not defined yet")
+    if owner_name.isidentifier() and re.search(rf"\b({owner_name}|Self)\b", str(annotation)):
+        if not at_call:
+            raise UnresolvedAnnotationError(f"{owner} is not defined yet")
+        if function.__annotate__:  # `__annotations__` may have cached the previous class
+            annotation = call_annotate_function(function.__annotate__, Format.FORWARDREF).get("return", Any)
     names = {one.__name__: one for one in getattr(function, "__type_params__", ())}
 
     def evaluate() -> Any:

@@ -23,7 +23,7 @@ def valid_argument_for(parameter: inspect.Parameter) -> Any:
 
 def test_error_names_the_given_and_the_expected_types():
     with pytest.raises(
-        InvalidCallError, match=r"expire\(str, NoneType\).*expected expire\(key: .*seconds: Duration"
+        InvalidCallError, match=r"expire\(str, NoneType\).*expected expire\(name: .*time: Duration"
     ):
         client.expire("k", None)
     with pytest.raises(InvalidCallError, match=r"mset\(list\).*expected mset\(mapping: Mapping"):

@@ -1,4 +1,5 @@
 import inspect
+from annotationlib import Format
 from collections.abc import Sequence
 from typing import Any
 
@@ -70,8 +71,8 @@ def test_subclass_of_a_client_inherits_its_commands() -> None:
 
 
 def test_method_signature_shows_the_result_type() -> None:
-    assert inspect.signature(Cluster.get).return_annotation == "V | None"
-    assert inspect.signature(Cluster.keys).return_annotation == "list[V]"
+    assert inspect.signature(Cluster.get, annotation_format=Format.STRING).return_annotation == "V | None"
+    assert str(inspect.signature(Cluster.keys).return_annotation) == "list[V]"
 
 
 def test_conflicting_expiry_options_are_rejected() -> None:
