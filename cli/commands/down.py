@@ -16,7 +16,6 @@ from pycluster.supervisor.wording import join_truncated
 
 
 @click.command()
-@click.option("--yes", is_flag=True, hidden=True, expose_value=False, help="Has no effect.")
 @directory_option
 def down(*, path: Path) -> None:
     """Stop all processes of the cluster on this host.

@@ -39,8 +39,6 @@ class LockedDirectory(AbstractContextManager["LockedDirectory"]):
         self._lock = ExitStack()
         try:
             _check_directory(path, os.fstat(self.descriptor))
-            # Release 0.8.0 locks only the directory.
-            fcntl.flock(self.descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             self._lock.enter_context(_lock_file(path / LOCK_FILE_NAME, self.descriptor))
             if not self.is_at_path():
                 # The previous lock holder has just renamed it.

@@ -74,7 +74,7 @@ def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]
 
     # The limit outlives the replica's host, and the primary's process and bus.
     small.power_cut()
-    large.cli.succeed("down", "--yes")
+    large.cli.succeed("down")
     large.cli.succeed("up", "--detach", "--cache", "64mb")
     assert limit_mib(large) == 32
     small.cli.succeed("up", "--detach")

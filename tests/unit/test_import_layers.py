@@ -37,7 +37,7 @@ MAY_IMPORT = {
     ),
     "package": ("cli",),
 }
-RELEASED_ENTRY_POINT = {("supervisor/cli.py", f"pycluster.cli.main.{name}") for name in ("cli", "main")}
+RELEASED_ENTRY_POINT = {("supervisor/__main__.py", "pycluster.cli.main.main")}
 IO_MODULES = {"asyncio", "mmap", "os", "pathlib", "signal", "socket", "ssl", "subprocess", "time", "trio"}
 
 
