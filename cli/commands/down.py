@@ -7,11 +7,11 @@ import click
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
+from pycluster.supervisor.diagnostics.versions import check_safe_to_stop
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.processes.shutdown.host import stop_cluster, stop_deleted_cluster
-from pycluster.supervisor.runner.rolling_restart.resync import resync_before_stop
 from pycluster.supervisor.wording import join_truncated
 
 
@@ -31,7 +31,7 @@ def down(*, path: Path) -> None:
     ignore_hangup()
     stop_deleted_cluster(ClusterDirectory(path))
     directory, config = open_cluster(path)
-    resync_before_stop(directory, config, lambda line: click.echo(line, err=True))
+    check_safe_to_stop(directory, config)
     notes = shutdown_warnings(directory, config)
     stopped = stop_cluster(directory, config)
     if stopped is None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION, is_outdated
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.directory.bus_state import state_file_problem
+from pycluster.supervisor.directory.bus_state import has_other_hosts, state_file_problem
 from pycluster.supervisor.directory.formats import FORMAT_VERSION_BY_FILE
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked, read_record
@@ -71,6 +71,28 @@ def check_process_versions(directory: ClusterDirectory, config: ClusterConfig) -
             f"`{down}` to stop the nodes{down_warning(config)}, then `{up}` to start this version. "
             f"To avoid the downtime from release 0.2.0 or later, upgrade one release at a time to "
             f"{PREVIOUS_RELEASE} first"
+        )
+
+
+def check_safe_to_stop(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `InputError` if a stop would make the damaged replicas or AOFs of an old release permanent.
+
+    Before 0.8.0, a node expired the keys that it had loaded, unknown to its primary and to its AOF. A local
+    replica needs no repair, because it requests a full sync at its next start.
+    """
+    versions = running_versions(directory, config)
+    affected = [
+        plan
+        for plan in config.active_nodes
+        if (version := versions.get(plan.name))
+        and is_outdated(version, "0.8.0")
+        and (has_other_hosts(directory) or any(directory.node_directory(plan).glob("*/*.aof")))
+    ]
+    if affected:
+        raise InputError(
+            f"{join_truncated([plan.name for plan in affected])}: running a release before 0.8.0, whose "
+            "replicas can lack keys and whose AOFs can lack expiries. Install release 0.9.0 and run its "
+            "`down`, which repairs both. To stop without the repair, send SIGTERM to the supervisor"
         )
 
 

@@ -50,7 +50,9 @@ def test_released_state_record_round_trips_byte_for_byte(name, release):
     assert cbor2.dumps(to_plain(record)) == SAMPLES[release][name]
 
 
-@pytest.mark.parametrize(("release", "digest"), [("0.3.0", "a0d61e85dba2ac78"), ("0.9.0", "515f756dc60eeb56")])
+@pytest.mark.parametrize(
+    ("release", "digest"), [("0.3.0", "a0d61e85dba2ac78"), ("0.9.0", "515f756dc60eeb56")]
+)
 def test_stored_cluster_map_keeps_the_digest_that_the_previous_release_computes(release, digest):
     state = from_plain(PersistentState, cbor2.loads(SAMPLES[release]["bus.state"]), "state")
     assert state.committed_map.digest.hex() == digest

@@ -9,6 +9,7 @@ from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION, is_ou
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.versions import (
     check_host_versions,
+    check_safe_to_stop,
     check_upgrade,
     mixed_version_notes,
     running_versions,
@@ -71,6 +72,30 @@ def test_process_older_than_the_previous_release_is_refused_with_the_steps_to_ta
             check_upgrade(directory, config)
     finally:
         supervisor.release()
+
+
+@pytest.mark.parametrize("risk", ["aof", "other hosts"])
+def test_stop_is_refused_while_a_release_before_0_8_may_have_damaged_data(
+    directory: ClusterDirectory, config: ClusterConfig, monkeypatch: pytest.MonkeyPatch, risk: str
+) -> None:
+    node = FileLock(directory.node_record_file(config.nodes[0]))
+    assert node.acquire()
+    try:
+        node.write(pid_record() | {"version": "0.7.0"})
+        check_safe_to_stop(directory, config)
+        if risk == "aof":
+            folder = directory.node_directory(config.nodes[0]) / "appendonlydir"
+            folder.mkdir(parents=True)
+            (folder / "appendonly.aof.1.incr.aof").touch()
+        else:
+            monkeypatch.setattr("pycluster.supervisor.diagnostics.versions.has_other_hosts", lambda _: True)
+        with pytest.raises(InputError, match=r"^7000: running a release before 0\.8\.0.* Install release"):
+            check_safe_to_stop(directory, config)
+        for repaired in ("0.8.0", "0.10.0"):
+            node.write(pid_record() | {"version": repaired})
+            check_safe_to_stop(directory, config)
+    finally:
+        node.release()
 
 
 def test_versions_are_compared_as_numbers() -> None:
