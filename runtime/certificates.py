@@ -220,11 +220,7 @@ def _ca_files_in(directory: str) -> list[str]:
     """
 
     def has_certificate(path: Path) -> bool:
-        try:
-            return b" CERTIFICATE-" in read_pem(str(path))
-        except CertificateError:
-            # A subdirectory or an unreadable file.
-            return False
+        return path.is_file() and os.access(path, os.R_OK) and b" CERTIFICATE-" in read_pem(str(path))
 
     try:
         return [str(path) for path in sorted(Path(directory).iterdir()) if has_certificate(path)]
@@ -262,8 +258,8 @@ def read_pem(path: str) -> bytes:
         text = Path(path).read_bytes()
     except OSError as exc:
         raise CertificateError(f"cannot read {path}: {exc.strerror}") from exc
-    if text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        text = text.decode("utf-16", "replace").encode()
+    if b"-----BEGIN" not in text and b"-----BEGIN" in text.replace(b"\0", b""):
+        raise CertificateError(f"{path} is encoded as UTF-16 or UTF-32; save it as UTF-8")
     return text.replace(codecs.BOM_UTF8, b"\n")
 
 

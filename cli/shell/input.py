@@ -9,7 +9,6 @@ from typing import BinaryIO
 
 import click
 
-from pycluster.runtime.parsing.text_files import detect_wide_encoding
 from pycluster.supervisor.errors import SupervisorError
 
 LINE_LENGTH_MAX = 4 * 1024 * 1024
@@ -33,18 +32,17 @@ def read_commands(stream: BinaryIO) -> Iterator[list[bytes]]:
     """Yield the arguments of each line as it arrives. Blank lines and lines that start with `#` are skipped.
 
     Raises:
-        SupervisorError: a line is too long, is badly quoted, or is not valid in the stream's encoding.
+        SupervisorError: a line is too long, is badly quoted, or has a NUL byte in its command's name.
     """
-    assert isinstance(stream, io.BufferedReader)
-    encoding = detect_wide_encoding(stream.peek(4)[:4]) or "utf-8"
-    errors = "surrogateescape" if encoding == "utf-8" else "strict"
-    text = io.TextIOWrapper(stream, encoding=encoding, errors=errors, newline="\n")
+    text = io.TextIOWrapper(stream, encoding="utf-8", errors="surrogateescape", newline="\n")
     for number in itertools.count(1):
         try:
             line = text.readline(LINE_LENGTH_MAX + 1)
             if len(line) > LINE_LENGTH_MAX:
                 raise ValueError(f"a line can have at most {LINE_LENGTH_MAX:,} characters")
             args = split_line(line.lstrip("\ufeff").encode("utf-8", "surrogateescape"))
+            if args and b"\0" in args[0]:
+                raise ValueError("the command contains a NUL byte, as in UTF-16; save the input as UTF-8")
         except ValueError as exc:
             raise SupervisorError(f"line {number} of standard input: {exc}") from exc
         if not line:

@@ -3,29 +3,24 @@
 import codecs
 from pathlib import Path
 
-# The UTF-32 BOMs come first, because the UTF-32 LE BOM starts with the UTF-16 LE BOM.
-_BOMS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
 _SAMPLE_BYTES = 4_096
 
 
 class TextEncodingError(ValueError):
-    """A file begins as UTF-16 or UTF-32 but is not valid in that encoding."""
+    """A file is neither UTF-8 nor valid UTF-16."""
 
 
 def decode_text(data: bytes) -> str:
-    """Decode UTF-8, UTF-16 or UTF-32, drop byte-order marks, and convert line endings to LF.
+    """Decode UTF-8 or UTF-16, drop byte-order marks, and convert line endings to LF.
 
     Bytes that are invalid in UTF-8 are preserved as in command-line arguments (`surrogateescape`).
 
     Raises:
-        TextEncodingError: the file is truncated, or text in another encoding was appended to it.
+        TextEncodingError: the file is UTF-32, is truncated, or mixes encodings.
     """
-    encoding = detect_wide_encoding(data)
+    if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
+        raise TextEncodingError("the file is encoded as UTF-32; save it as UTF-8")
+    encoding = _detect_utf16(data)
     try:
         text = data.decode(encoding) if encoding else data.decode("utf-8", "surrogateescape")
     except UnicodeDecodeError:
@@ -41,11 +36,10 @@ def decode_text(data: bytes) -> str:
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 
-def detect_wide_encoding(data: bytes) -> str:
-    """Return the codec name for UTF-16 or UTF-32 text, or "" for any other data."""
-    for bom, encoding in _BOMS:
-        if data.startswith(bom):
-            return encoding
+def _detect_utf16(data: bytes) -> str:
+    """Return the codec name for UTF-16 text, or "" for any other data."""
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "utf-16"
     # Without a BOM, UTF-16 is recognisable by its ASCII characters: every second byte is zero.
     sample = data[:_SAMPLE_BYTES]
     even, odd = sample[::2].count(0), sample[1::2].count(0)

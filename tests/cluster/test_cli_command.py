@@ -139,10 +139,10 @@ def test_first_error_stops_a_script_with_a_one_line_message(shell, script, messa
         assert not client.exists("late")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_script_in_a_windows_encoding_is_decoded(shell, encoding):
-    script = "# comment\r\n\r\nECHO größe\r\nPING".encode(encoding)
-    assert shell.output(stdin=script).decode() == "größe\nPONG\n"
+def test_script_from_windows_is_decoded_unless_it_is_utf16(shell):
+    script = "# comment\r\n\r\nECHO größe\r\nPING"
+    assert shell.output(stdin=script.encode("utf-8-sig")).decode() == "größe\nPONG\n"
+    assert_fails(shell.run(stdin=script.encode("utf-16")), 1, b"save the input as UTF-8")
 
 
 def test_url_uses_its_own_credentials_and_database(shell):

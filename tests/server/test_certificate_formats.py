@@ -102,16 +102,14 @@ BOM = "\ufeff"
         lambda text: BOM + text.replace("-----END CERTIFICATE-----\n", "-----END CERTIFICATE-----" + BOM),
         lambda text: text.replace("\n", "\r\n"),
         lambda text: text.replace(" CERTIFICATE", " X509 CERTIFICATE"),
-        lambda text: (BOM + text).encode("utf-16-le"),
     ],
-    ids=["marks", "BOM instead of newline", "CRLF", "X509", "UTF-16"],
+    ids=["marks", "BOM instead of newline", "CRLF", "X509"],
 )
-def test_pem_files_with_bom_crlf_or_utf16_load_completely(
-    node: ServedEngine, authority: Authority, tmp_path: Path, change: Callable[[str], str | bytes]
+def test_pem_files_with_bom_or_crlf_load_completely(
+    node: ServedEngine, authority: Authority, tmp_path: Path, change: Callable[[str], str]
 ) -> None:
     def rewritten(name: str, text: str) -> str:
-        changed = change(text)
-        (tmp_path / name).write_bytes(changed if isinstance(changed, bytes) else changed.encode())
+        (tmp_path / name).write_bytes(change(text).encode())
         return str(tmp_path / name)
 
     others = [Authority.make(tmp_path / name) for name in ("first", "second")]

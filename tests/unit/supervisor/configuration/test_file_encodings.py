@@ -11,6 +11,7 @@ from pycluster.client.connections.tls import make_context
 from pycluster.client.errors import UsageError
 from pycluster.node._engine import Engine
 from pycluster.node.acl_file import load_acl_file
+from pycluster.runtime.certificates import CertificateError, read_pem
 from pycluster.runtime.redis_conf import ConfigFileError, decode, parse, settings_of
 from pycluster.runtime.secret_settings import SecretFileError, read_password
 from pycluster.supervisor.changes.options.host_options import read_secret
@@ -22,7 +23,6 @@ from pycluster.supervisor.errors import InputError
 Save = Callable[[str], Path]
 ENCODINGS = [
     *((mark, encoding) for mark in ("", "\ufeff") for encoding in ("utf-8", "utf-16-le", "utf-16-be")),
-    ("\ufeff", "utf-32-le"),
     ("\ufeff\ufeff", "utf-8"),
 ]
 
@@ -57,10 +57,14 @@ def test_engine_and_supervisor_read_the_same_users_from_an_acl_file(save: Save) 
         engine.close()
 
 
-@pytest.mark.parametrize("appended", [b"x", b"hz 20\n"])
-def test_damaged_utf16_is_named_as_the_cause(tmp_path: Path, appended: bytes) -> None:
+@pytest.mark.parametrize(
+    ("encoding", "appended"), [("UTF-16", b"x"), ("UTF-16", b"hz 20\n"), ("UTF-32", b"")]
+)
+def test_damaged_or_unsupported_encoding_is_named_as_the_cause(
+    tmp_path: Path, encoding: str, appended: bytes
+) -> None:
     path = tmp_path / "file"
-    path.write_bytes("0123456789abcdef".encode("utf-16") + appended)
+    path.write_bytes("0123456789abcdef".encode(encoding) + appended)
     readers: list[Callable[[], object]] = [
         lambda: read_password(path),
         lambda: read_secret(path),
@@ -68,7 +72,7 @@ def test_damaged_utf16_is_named_as_the_cause(tmp_path: Path, appended: bytes) ->
         lambda: check_settings({"aclfile": str(path)}),
     ]
     for read in readers:
-        with pytest.raises((SecretFileError, InputError, ConfigFileError), match=r"UTF-16 .* as UTF-8"):
+        with pytest.raises((SecretFileError, InputError, ConfigFileError), match=f"{encoding}.* as UTF-8"):
             read()
 
 
@@ -94,6 +98,13 @@ def test_suspicious_password_is_kept_with_a_warning(
     (tmp_path / "file").write_bytes(data)
     assert read_password(tmp_path / "file") == password
     assert warning in caplog.text
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be", "utf-32"])
+def test_pem_file_in_a_wide_encoding_is_refused(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "ca.pem").write_text("-----BEGIN CERTIFICATE-----\n", encoding=encoding)
+    with pytest.raises(CertificateError, match=r"ca\.pem is encoded as UTF-16 or UTF-32; save it as UTF-8"):
+        read_pem(str(tmp_path / "ca.pem"))
 
 
 def test_client_loads_a_ca_bundle_fully_or_reports_its_encoding(tmp_path: Path) -> None:
