@@ -9,6 +9,7 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 QUEUE_BYTES_MAX = 1 << 20
 
@@ -42,6 +43,7 @@ class LineQueue:
         self._dropped_count = 0
         self._writing_since_s: float | None = None
         """When the current write began. None if there is no thread."""
+        self._thread: _thread._ThreadHandle | None = None
 
     def put(self, line: bytes) -> None:
         """Queue a line, including its terminator."""
@@ -54,15 +56,15 @@ class LineQueue:
             if self._writing_since_s is not None:
                 return
             self._writing_since_s = time.monotonic()
-        try:
             # `threading.Thread.start` would wait until the kernel has scheduled the thread.
-            _thread.start_new_thread(self._run_thread, ())
-        except RuntimeError:
-            # The process is at its thread limit, or the interpreter is exiting.
-            self._write_until_empty()
+            with suppress(RuntimeError):
+                self._thread = _thread.start_joinable_thread(self._run_thread)
+                return
+        # The process is at its thread limit, or the interpreter is exiting.
+        self._write_until_empty()
 
     def flush(self) -> None:
-        """Block until the queued lines are written, or a write has exceeded the flush timeout."""
+        """Block until the thread has written the lines and exited, or a write exceeds the flush timeout."""
         with self._changed:
             while self._writing_since_s is not None:
                 if self._flush_timeout_s is None:
@@ -71,6 +73,10 @@ class LineQueue:
                     self._changed.wait(left_s)
                 else:
                     return
+            thread, self._thread = self._thread, None
+        if thread is not None:
+            # The caller may fork next, which is safe only without other threads.
+            thread.join()
 
     def _run_thread(self) -> None:
         # The main thread sometimes blocks these signals to keep them pending.

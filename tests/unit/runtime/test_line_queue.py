@@ -68,6 +68,15 @@ def test_flush_gives_up_on_a_blocked_write():
     is_unblocked.set()
 
 
+def test_flush_waits_until_the_thread_has_exited():
+    queue = LineQueue(lambda _lines, _dropped_count: threads.append(threading.get_ident()))
+    threads: list[int] = []
+    for _ in range(50):
+        queue.put(b"line")
+        queue.flush()
+        assert threads.pop() not in sys._current_frames()
+
+
 FORK_AND_CRASH = """
 import logging, os, sys, threading, time
 from pathlib import Path
