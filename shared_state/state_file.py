@@ -13,7 +13,6 @@ from pycluster.shared_state.state_format import (
     encode_area,
     encode_body,
     encode_header,
-    format_version_for,
     parse,
 )
 
@@ -21,9 +20,8 @@ from pycluster.shared_state.state_format import (
 class StateFile:
     """The state file of one host. Only one writer may use it at a time."""
 
-    def __init__(self, path: Path, *, seq: int = 0, area_bytes: int = 0, version: int = 0) -> None:
+    def __init__(self, path: Path, *, seq: int = 0, area_bytes: int = 0) -> None:
         self.path = path
-        self._version = version
         self._seq = seq
         self._area_bytes = area_bytes
 
@@ -33,10 +31,10 @@ class StateFile:
         Raises:
             OSError: the file cannot be written.
         """
-        body, version = encode_body(state), format_version_for(state)
+        body = encode_body(state)
         content = encode_area(self._seq + 1, body)
-        if len(content) > self._area_bytes or version != self._version:
-            self._replace(body, version)
+        if len(content) > self._area_bytes:
+            self._replace(body)
             return
         with self.path.open("r+b") as file:
             file.seek(area_offset(self._seq + 1, self._area_bytes))
@@ -45,17 +43,15 @@ class StateFile:
             os.fdatasync(file.fileno())
         self._seq += 1
 
-    def _replace(self, body: bytes, version: int) -> None:
-        """Atomically replace the file with a new file that has this format version and areas large enough for
-        `body`.
-        """
+    def _replace(self, body: bytes) -> None:
+        """Atomically replace the file with a new file whose areas are large enough for `body`."""
         area_bytes, seq = area_bytes_for(body), self._seq + 1
         # Write real zeros instead of leaving a hole, so that later saves cannot fail on a full disk.
-        content = bytearray(encode_header(area_bytes, version) + bytes(2 * area_bytes))
+        content = bytearray(encode_header(area_bytes) + bytes(2 * area_bytes))
         area, offset = encode_area(seq, body), area_offset(seq, area_bytes)
         content[offset : offset + len(area)] = area
         replace_file(self.path, bytes(content))
-        self._seq, self._area_bytes, self._version = seq, area_bytes, version
+        self._seq, self._area_bytes = seq, area_bytes
 
 
 def load(path: Path) -> tuple[StateFile, PersistentState | LegacyState]:
@@ -67,6 +63,6 @@ def load(path: Path) -> tuple[StateFile, PersistentState | LegacyState]:
     """
     saved = parse(path.read_bytes())
     if isinstance(saved, ParsedStateFile):
-        file = StateFile(path, seq=saved.seq, area_bytes=saved.area_bytes, version=saved.version)
+        file = StateFile(path, seq=saved.seq, area_bytes=saved.area_bytes)
         return file, saved.state
     return StateFile(path), saved

@@ -21,9 +21,7 @@ bytes  area
 rest   the body: the fields of :class:`PersistentState` in CBOR
 =====  =====================================================
 
-A file with cluster-wide settings has format version 3, so that earlier releases refuse to open the file
-instead of dropping the settings. Likewise, a file with zones or automatic placement has version 4. Version 1
-had a single body that stored a view; it is still read, but never written.
+Format versions 2 to 4 have this layout, so a file keeps its header until it has to grow.
 """
 
 import hashlib
@@ -39,9 +37,8 @@ from pycluster.cluster.wire import MessageError, from_plain, to_plain
 from pycluster.runtime.frames import FrameError, decode_body
 
 MAGIC = b"PYCLBUS\n"
-FORMAT_VERSION = 2
-FORMAT_VERSION_WITH_SETTINGS = 3
-FORMAT_VERSION_WITH_PLACEMENT = 4
+FORMAT_VERSION = 4
+FORMAT_VERSION_MIN = 2
 HEADER_BYTES = 4_096
 AREA_BYTES_MIN = 64 * 1_024
 _DIGEST_BYTES = 16
@@ -68,7 +65,6 @@ class ParsedStateFile:
     state: PersistentState
     seq: int
     area_bytes: int
-    version: int = FORMAT_VERSION
 
 
 def to_persistent_state(saved: PersistentState | LegacyState, new_id: Callable[[], str]) -> PersistentState:
@@ -87,18 +83,9 @@ def area_bytes_for(body: bytes) -> int:
     return size
 
 
-def format_version_for(state: PersistentState) -> int:
-    """Return the format version needed to store this state."""
-    cluster_maps = [each for each in (state.acceptor_state.accepted, state.cluster_map) if each is not None]
-    if any(each.has_zones or each.placement.is_auto for each in cluster_maps):
-        return FORMAT_VERSION_WITH_PLACEMENT
-    has_settings = any(each.has_settings for each in cluster_maps)
-    return FORMAT_VERSION_WITH_SETTINGS if has_settings else FORMAT_VERSION
-
-
-def encode_header(area_bytes: int, version: int = FORMAT_VERSION) -> bytes:
+def encode_header(area_bytes: int) -> bytes:
     """Encode the header of a file with areas of this size."""
-    prefix = MAGIC + version.to_bytes(4, "big") + area_bytes.to_bytes(4, "big")
+    prefix = MAGIC + FORMAT_VERSION.to_bytes(4, "big") + area_bytes.to_bytes(4, "big")
     return (prefix + _digest(prefix)).ljust(HEADER_BYTES, b"\0")
 
 
@@ -131,10 +118,9 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
     version = int.from_bytes(data[len(MAGIC) : len(MAGIC) + 4], "big")
     if version == 1:
         return _parse_legacy_state(data)
-    if not FORMAT_VERSION <= version <= FORMAT_VERSION_WITH_PLACEMENT:
+    if not FORMAT_VERSION_MIN <= version <= FORMAT_VERSION:
         raise StateFileError(
-            f"unknown format version {version}: this release supports versions up to "
-            f"{FORMAT_VERSION_WITH_PLACEMENT}"
+            f"unknown format version {version}: this release supports versions up to {FORMAT_VERSION}"
         )
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
     if digest != _digest(prefix):
@@ -147,9 +133,7 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
     if not valid:
         raise StateFileError("both copies of the state in the file are corrupt")
     seq, body = max(valid)
-    return ParsedStateFile(
-        state=_decode(PersistentState, body), seq=seq, area_bytes=area_bytes, version=version
-    )
+    return ParsedStateFile(state=_decode(PersistentState, body), seq=seq, area_bytes=area_bytes)
 
 
 def _parse_area(data: bytes) -> tuple[int, bytes] | None:

@@ -5,14 +5,15 @@ from typing import Any
 from pycluster.node.file_names import RESTART_FILE_NAME
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.lifecycle.release import VERSION
-from pycluster.shared_state.state_format import FORMAT_VERSION
+from pycluster.shared_state.state_format import FORMAT_VERSION_MIN
 from pycluster.supervisor.directory.config_format import CONFIG_FORMAT_VERSION
 
 RDB_VERSION = 80
 """The highest RDB version that nodes write. Must match the engine's `rdb/opcode.rs`."""
 FORMAT_VERSION_BY_FILE = {
     "cluster.json": CONFIG_FORMAT_VERSION,
-    "bus.state": FORMAT_VERSION,
+    # Release 0.9.0 reads all versions of this layout, but refuses a rollback if a higher one is reported.
+    "bus.state": FORMAT_VERSION_MIN,
     "dump.rdb": RDB_VERSION,
     RESTART_FILE_NAME: RDB_VERSION,
 }

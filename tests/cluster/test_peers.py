@@ -244,7 +244,7 @@ async def test_outdated_host_is_neither_linked_nor_joined(
         with pytest.raises(PeerError) as refusal:
             await links.connect(HOSTS[0], ("127.0.0.1", port))
         assert classify_link_error(str(refusal.value)) is LinkFault.OUTDATED_HOST
-        with pytest.raises(InputError, match=r"runs a release before 0\.8\.0"):
+        with pytest.raises(InputError, match=f"runs a release before {PREVIOUS_RELEASE}"):
             await trio.to_thread.run_sync(
                 lambda: JoiningHost.contact(target, bind_host="127.0.0.1", announce_host="", bus_port=1)
             )

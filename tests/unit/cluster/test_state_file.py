@@ -9,8 +9,6 @@ from hypothesis import strategies as st
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
-from pycluster.cluster.map.host_changes import SetHostZone
-from pycluster.cluster.map.placement_changes import SetPlacement
 from pycluster.shared_state import state_format
 from pycluster.shared_state.state_file import StateFile, load
 from pycluster.shared_state.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
@@ -116,14 +114,14 @@ def test_newer_format_version_is_rejected_and_named_in_the_error(path):
         parse(bytes(content))
 
 
-@pytest.mark.parametrize("change", [SetHostZone(host_id=HOST_ID, zone="a"), SetPlacement(is_auto=True)])
-def test_format_is_too_new_for_release_0_4_only_while_zones_or_automatic_placement_are_used(path, change):
-    file, placed = StateFile(path), initial_state(change.apply(FIRST.committed_map), HOST_ID)
-    for state, version in ((FIRST, 2), (placed, 4), (FIRST, 2)):
-        file.save(state)
-        parsed = parse(path.read_bytes())
-        assert not isinstance(parsed, LegacyState)
-        assert (parsed.state, parsed.version) == (state, version)
+@pytest.mark.parametrize("version", [2, 3, 4])
+def test_file_of_an_earlier_release_is_updated_in_place(path, monkeypatch, version):
+    with monkeypatch.context() as earlier:
+        earlier.setattr(state_format, "FORMAT_VERSION", version)
+        StateFile(path).save(nth_state(1))
+    inode, (file, saved) = path.stat().st_ino, load(path)
+    file.save(nth_state(2))
+    assert (saved, load(path)[1], path.stat().st_ino) == (nth_state(1), nth_state(2), inode)
 
 
 def test_format_version_1_is_readable(version_1_state):
