@@ -36,7 +36,7 @@ from pycluster.runtime.sockets.tcp_links import LinkTimeout
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.lease_location import open_page, remove_page
 from pycluster.shared_state.state_file import StateFile, load
-from pycluster.shared_state.state_format import StateFileError, to_persistent_state
+from pycluster.shared_state.state_format import StateFileError
 
 log = logging.getLogger(__name__)
 
@@ -182,12 +182,11 @@ def open_state(spec: BusSpec) -> tuple[StateFile, PersistentState]:
     """
     path = spec.directory / STATE_FILE_NAME
     try:
-        state_file, saved = load(path)
+        state_file, persistent_state = load(path)
     except FileNotFoundError as exc:
         raise BusError(f"{path} is missing") from exc
     except StateFileError as exc:
         raise BusError(f"{path}: {exc}") from exc
-    persistent_state = to_persistent_state(saved, clock.new_node_id)
     if persistent_state.committed_map.cluster_id != spec.cluster_id:
         raise BusError(f"{path} belongs to cluster {persistent_state.committed_map.cluster_id}")
     return state_file, persistent_state

@@ -11,7 +11,6 @@ from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.runtime.secret_settings import move_secrets_to_env
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.state_file import load
-from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError, SupervisorError
 from pycluster.supervisor.monitoring.connections import control
@@ -122,7 +121,7 @@ class LocalHost:
 
 def load_persistent_state(directory: Path) -> PersistentState:
     """Load the persistent state of a host's bus. Raises `FileNotFoundError` before the host's first start."""
-    return to_persistent_state(load(directory / STATE_FILE_NAME)[1], lambda: "")
+    return load(directory / STATE_FILE_NAME)[1]
 
 
 def describe_unhealthy(nodes: Iterable[NodeReport], name: Callable[[NodeReport], str]) -> str:

@@ -12,18 +12,17 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pycluster.runtime.files import sync_directory
+from pycluster.shared_state.migrations.persistence_markers import (
+    is_marked_obsolete,
+    is_marked_persistent,
+    remove_markers,
+)
 
 log = logging.getLogger(__name__)
-
-LEGACY_ENABLED_MARKER = "persistence.on"
-"""Release 0.7.0 created this file while a node had persistence."""
-LEGACY_DISABLED_MARKER = "persistence.off"
-"""Release 0.7.0 gave this file the modification time of the obsolete snapshot."""
 
 _OBSOLETE_NAME = re.compile(r"(.+)\.obsolete-(\d+)-(\d+)")
 _HEADER_BYTES = 512
 _PERSISTED_FIELD = b"\xfa\x13pycluster-persisted"
-_CREATION_TIME_FIELD = re.compile(rb"\xfa\x05ctime\xc2(.{4})", re.DOTALL)
 
 
 def move_aside(directory: Path, names: Sequence[str], cutoff: tuple[int, int]) -> list[Path]:
@@ -40,8 +39,7 @@ def move_aside(directory: Path, names: Sequence[str], cutoff: tuple[int, int]) -
             moved.append((directory / name).replace(target))
             log.warning("moved %s to %s: it is from before persistence was turned off", name, target)
     sync_directory(directory)
-    for marker in (LEGACY_ENABLED_MARKER, LEGACY_DISABLED_MARKER):
-        (directory / marker).unlink(missing_ok=True)
+    remove_markers(directory)
     if not moved and any(cutoff):
         # This node had not saved yet, but a replica that is down may have.
         placeholder = directory / f"unsaved{suffix}"
@@ -84,9 +82,7 @@ def is_moved_aside(path: Path) -> bool:
 
 def is_written_with_persistence(snapshot: Path) -> bool:
     """Return whether a snapshot exists and is not from an explicit `SAVE` of a node without persistence."""
-    return snapshot.is_file() and (
-        snapshot.with_name(LEGACY_ENABLED_MARKER).exists() or _PERSISTED_FIELD in _read_header(snapshot)
-    )
+    return snapshot.is_file() and (is_marked_persistent(snapshot) or _has_persisted_field(snapshot))
 
 
 def migrate_markers(snapshot: Path, aof_name: str) -> None:
@@ -94,36 +90,21 @@ def migrate_markers(snapshot: Path, aof_name: str) -> None:
 
     A marker is removed last, so the next start completes an interrupted migration.
     """
-    if snapshot.with_name(LEGACY_DISABLED_MARKER).exists():
-        names = [aof_name, snapshot.name] if _is_marked_obsolete(snapshot) else [aof_name]
+    if names := [name for name in (aof_name, snapshot.name) if is_marked_obsolete(snapshot.parent / name)]:
         delete_predecessors(move_aside(snapshot.parent, names, (0, 0)))
-    elif not snapshot.is_file() or _PERSISTED_FIELD in _read_header(snapshot):
-        snapshot.with_name(LEGACY_ENABLED_MARKER).unlink(missing_ok=True)
+    elif not snapshot.is_file() or _has_persisted_field(snapshot):
+        remove_markers(snapshot.parent)
 
 
 def loadable_files(nodes: Path) -> list[Path]:
     """Return the data files that are not obsolete, in all node directories below `nodes`."""
-    return [file for file in nodes.glob("*/*.rdb") if not _is_marked_obsolete(file)] + [
+    return [file for file in nodes.glob("*/*.rdb") if not is_marked_obsolete(file)] + [
         file
         for file in nodes.glob("*/*/*.aof")
-        if not is_moved_aside(file.parent) and not file.parent.with_name(LEGACY_DISABLED_MARKER).exists()
+        if not (is_moved_aside(file.parent) or is_marked_obsolete(file.parent))
     ]
 
 
-def _is_marked_obsolete(snapshot: Path) -> bool:
-    """Return whether release 0.7.0 turned persistence off, and `snapshot` is not provably a later `SAVE`.
-
-    `cp -r` resets both modification times, but not the creation time in the snapshot's header.
-    """
-    marker = snapshot.with_name(LEGACY_DISABLED_MARKER)
-    if not marker.exists() or not snapshot.is_file():
-        return False
-    marked_ns = marker.stat().st_mtime_ns
-    created = _CREATION_TIME_FIELD.search(_read_header(snapshot))
-    created_s = int.from_bytes(created[1], "little") if created else 0
-    return snapshot.stat().st_mtime_ns <= marked_ns or created_s < marked_ns // 10**9
-
-
-def _read_header(snapshot: Path) -> bytes:
+def _has_persisted_field(snapshot: Path) -> bool:
     with snapshot.open("rb") as file:
-        return file.read(_HEADER_BYTES)
+        return _PERSISTED_FIELD in file.read(_HEADER_BYTES)

@@ -21,7 +21,6 @@ from pycluster.cluster.plan import PlanError, PlannedNode
 from pycluster.cluster.view import NodeId
 from pycluster.runtime import clock
 from pycluster.shared_state.state_file import StateFile, load
-from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.shared_state.view_file import load_view
 
 STATE_FILE_NAME = "bus.state"
@@ -73,8 +72,7 @@ def add_members(directory: Path, nodes: Sequence[PlannedNode]) -> None:
         StateFileError: the file is corrupt.
         OSError: the file cannot be read or written.
     """
-    state_file, saved = load(directory / STATE_FILE_NAME)
-    state = to_persistent_state(saved, clock.new_node_id)
+    state_file, state = load(directory / STATE_FILE_NAME)
     cluster_map = with_planned_members(state.committed_map, nodes, state.host_id, new_id=clock.new_node_id)
     if cluster_map is state.committed_map:
         return
@@ -94,8 +92,7 @@ def unset_settings(directory: Path, names: Collection[str]) -> bool:
         StateFileError: the file is corrupt.
         OSError: the file cannot be read or written.
     """
-    state_file, saved = load(directory / STATE_FILE_NAME)
-    state = to_persistent_state(saved, clock.new_node_id)
+    state_file, state = load(directory / STATE_FILE_NAME)
     if not state.committed_map.has_quorum({state.host_id}):
         return False
     settings = state.committed_map.settings

@@ -5,9 +5,8 @@ from pathlib import Path
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.runtime.files import replace_file
+from pycluster.shared_state.migrations.state_version_1 import convert_version_1
 from pycluster.shared_state.state_format import (
-    LegacyState,
-    ParsedStateFile,
     area_bytes_for,
     area_offset,
     encode_area,
@@ -54,15 +53,15 @@ class StateFile:
         self._seq, self._area_bytes = seq, area_bytes
 
 
-def load(path: Path) -> tuple[StateFile, PersistentState | LegacyState]:
+def load(path: Path) -> tuple[StateFile, PersistentState]:
     """Read a state file. Return a `StateFile` for further saves, and the file's contents.
 
     Raises:
         StateFileError: the file is corrupt or has an unknown format version.
         OSError: the file cannot be read.
     """
-    saved = parse(path.read_bytes())
-    if isinstance(saved, ParsedStateFile):
-        file = StateFile(path, seq=saved.seq, area_bytes=saved.area_bytes)
-        return file, saved.state
-    return StateFile(path), saved
+    data = path.read_bytes()
+    if (converted := convert_version_1(data)) is not None:
+        return StateFile(path), converted
+    saved = parse(data)
+    return StateFile(path, seq=saved.seq, area_bytes=saved.area_bytes), saved.state

@@ -25,14 +25,11 @@ Format versions 2 to 4 have this layout, so a file keeps its header until it has
 """
 
 import hashlib
-from collections.abc import Callable
 
 import attrs
 import cbor2
-from attrs.validators import instance_of
 
-from pycluster.cluster.consensus.persistent_state import PersistentState, cluster_map_from_view, initial_state
-from pycluster.cluster.view import ClusterView, is_counter
+from pycluster.cluster.consensus.persistent_state import PersistentState
 from pycluster.cluster.wire import MessageError, from_plain, to_plain
 from pycluster.runtime.frames import FrameError, decode_body
 
@@ -51,28 +48,12 @@ class StateFileError(Exception):
 
 
 @attrs.frozen(kw_only=True)
-class LegacyState:
-    """The contents of a state file in format version 1."""
-
-    incarnation: int = attrs.field(validator=[instance_of(int), is_counter])
-    view: ClusterView
-
-
-@attrs.frozen(kw_only=True)
 class ParsedStateFile:
     """The contents of a state file, with the layout information needed for the next save."""
 
     state: PersistentState
     seq: int
     area_bytes: int
-
-
-def to_persistent_state(saved: PersistentState | LegacyState, new_id: Callable[[], str]) -> PersistentState:
-    """Return the persistent state. A file in format version 1 is converted, using a host id from `new_id`."""
-    if isinstance(saved, PersistentState):
-        return saved
-    host_id = new_id()
-    return initial_state(cluster_map_from_view(saved.view, host_id), host_id, incarnation=saved.incarnation)
 
 
 def area_bytes_for(body: bytes) -> int:
@@ -86,7 +67,7 @@ def area_bytes_for(body: bytes) -> int:
 def encode_header(area_bytes: int) -> bytes:
     """Encode the header of a file with areas of this size."""
     prefix = MAGIC + FORMAT_VERSION.to_bytes(4, "big") + area_bytes.to_bytes(4, "big")
-    return (prefix + _digest(prefix)).ljust(HEADER_BYTES, b"\0")
+    return (prefix + checksum(prefix)).ljust(HEADER_BYTES, b"\0")
 
 
 def encode_body(state: PersistentState) -> bytes:
@@ -97,7 +78,7 @@ def encode_body(state: PersistentState) -> bytes:
 def encode_area(seq: int, body: bytes) -> bytes:
     """Encode an area: sequence number, length, checksum and body."""
     prefix = seq.to_bytes(8, "big") + len(body).to_bytes(4, "big")
-    return prefix + _digest(prefix + body) + body
+    return prefix + checksum(prefix + body) + body
 
 
 def area_offset(seq: int, area_bytes: int) -> int:
@@ -105,7 +86,7 @@ def area_offset(seq: int, area_bytes: int) -> int:
     return HEADER_BYTES + seq % 2 * area_bytes
 
 
-def parse(data: bytes) -> ParsedStateFile | LegacyState:
+def parse(data: bytes) -> ParsedStateFile:
     """Parse the contents of a state file.
 
     Raises:
@@ -116,14 +97,12 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
     if data[: len(MAGIC)] != MAGIC:
         raise StateFileError("not a state file: the magic number is wrong")
     version = int.from_bytes(data[len(MAGIC) : len(MAGIC) + 4], "big")
-    if version == 1:
-        return _parse_legacy_state(data)
     if not FORMAT_VERSION_MIN <= version <= FORMAT_VERSION:
         raise StateFileError(
             f"unknown format version {version}: this release supports versions up to {FORMAT_VERSION}"
         )
     prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
-    if digest != _digest(prefix):
+    if digest != checksum(prefix):
         raise StateFileError("header checksum mismatch: the file is corrupt")
     area_bytes = int.from_bytes(prefix[len(MAGIC) + 4 :], "big")
     if len(data) != HEADER_BYTES + 2 * area_bytes:
@@ -133,36 +112,25 @@ def parse(data: bytes) -> ParsedStateFile | LegacyState:
     if not valid:
         raise StateFileError("both copies of the state in the file are corrupt")
     seq, body = max(valid)
-    return ParsedStateFile(state=_decode(PersistentState, body), seq=seq, area_bytes=area_bytes)
+    return ParsedStateFile(state=decode_record(PersistentState, body), seq=seq, area_bytes=area_bytes)
 
 
 def _parse_area(data: bytes) -> tuple[int, bytes] | None:
     prefix, digest = data[:12], data[12:_AREA_HEADER_BYTES]
     body = data[_AREA_HEADER_BYTES : _AREA_HEADER_BYTES + int.from_bytes(prefix[8:], "big")]
-    if digest != _digest(prefix + body):
+    if digest != checksum(prefix + body):
         return None
     return int.from_bytes(prefix[:8], "big"), body
 
 
-def _parse_legacy_state(data: bytes) -> LegacyState:
-    prefix, digest = data[:_PREFIX_BYTES], data[_PREFIX_BYTES : _PREFIX_BYTES + _DIGEST_BYTES]
-    body = data[_PREFIX_BYTES + _DIGEST_BYTES :]
-    length = int.from_bytes(prefix[len(MAGIC) + 4 :], "big")
-    if length != len(body):
-        raise StateFileError(f"the body has {len(body)} bytes instead of {length}")
-    if digest != _digest(prefix + body):
-        raise StateFileError("checksum mismatch: the file is corrupt")
-    return _decode(LegacyState, body, ignored_field="accepted_claims")
-
-
-def _decode[T](kind: type[T], body: bytes, ignored_field: str = "") -> T:
+def decode_record[T](kind: type[T], body: bytes) -> T:
+    """Decode a CBOR body. Raises `StateFileError`."""
     try:
-        fields = decode_body(body)
-        fields.pop(ignored_field, None)
-        return from_plain(kind, fields, "state")
+        return from_plain(kind, decode_body(body), "state")
     except (FrameError, MessageError) as exc:
         raise StateFileError(str(exc)) from exc
 
 
-def _digest(data: bytes) -> bytes:
+def checksum(data: bytes) -> bytes:
+    """Return the BLAKE2b checksum of a header or an area."""
     return hashlib.blake2b(data, digest_size=_DIGEST_BYTES).digest()

@@ -34,7 +34,7 @@ from pycluster.shared_state.history import (
     read_recent_history_lines,
 )
 from pycluster.shared_state.history_text import describe_failover
-from pycluster.shared_state.legacy_history import migrate_side_files
+from pycluster.shared_state.migrations.history_side_files import migrate_side_files
 
 log = logging.getLogger(__name__)
 

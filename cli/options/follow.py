@@ -9,10 +9,9 @@ import attrs
 import click
 
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
-from pycluster.supervisor.changes.description.duties import describe_scope, scope_of
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.duty_options import DutyChange
-from pycluster.supervisor.directory.duties import FOLLOWER
+from pycluster.supervisor.directory.duties import FOLLOWER, describe_scope, scope_of
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command

@@ -32,8 +32,8 @@ from pycluster.supervisor.directory.bus_state import (
     prepare_state,
     write_initial_state,
 )
-from pycluster.supervisor.directory.compression_migration import migrate_compression
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.migrations.compression import migrate_compression
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.start_file import store_last_start

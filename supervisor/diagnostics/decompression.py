@@ -14,8 +14,8 @@ from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING, 
 from pycluster.supervisor.configuration.memory import NOEVICTION, total_memory_bytes
 from pycluster.supervisor.configuration.port_entries import names_at_port
 from pycluster.supervisor.directory import adoption
-from pycluster.supervisor.directory.compression_migration import has_compression_marker
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.migrations.compression import has_compression_marker
 from pycluster.supervisor.directory.node_settings import (
     effective_settings,
     eviction_policy,

@@ -18,7 +18,7 @@ from pycluster.shared_state.history import (
     parse_failover_records,
     read_history,
 )
-from pycluster.shared_state.legacy_history import read_side_files, without_refuted_changes
+from pycluster.shared_state.migrations.history_side_files import read_side_files, without_refuted_changes
 from pycluster.supervisor.directory.adoption import running_bus
 from pycluster.supervisor.directory.bus_state import load_persistent_state, own_host_id
 from pycluster.supervisor.directory.layout import ClusterDirectory

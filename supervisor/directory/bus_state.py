@@ -133,13 +133,13 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     """
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import load
-    from pycluster.shared_state.state_format import StateFileError, to_persistent_state
+    from pycluster.shared_state.state_format import StateFileError
     from pycluster.shared_state.view_file import saved_map_version
 
     path = directory.path / STATE_FILE_NAME
     settings_version = max((each.version for each in config.common.values()), default=0)
     try:
-        _state_file, saved = load(path)
+        _state_file, state = load(path)
         # Check write access, because the bus writes the file as soon as it starts.
         path.open("r+b").close()
     except FileNotFoundError:
@@ -147,7 +147,6 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
         return "is missing" if directory.bus_log.exists() else ""
     except StateFileError as exc:
         return f"is corrupt ({exc})"
-    state = to_persistent_state(saved, clock.new_node_id)
     cluster_map = state.committed_map
     if cluster_map.cluster_id != config.cluster_id:
         return f"belongs to another cluster ({cluster_map.cluster_id:.8})"
@@ -245,7 +244,6 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     Raises:
         StartError: the state file cannot be read or written.
     """
-    from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.consensus.recovery import state_without_lost_hosts
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import load
@@ -254,9 +252,6 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     path = directory.path / STATE_FILE_NAME
     try:
         state_file, state = load(path)
-        assert isinstance(state, PersistentState), (
-            "only the first release, which was single-host, wrote another state format"
-        )
         state_file.save(state_without_lost_hosts(state, lost))
     except (OSError, StateFileError) as exc:
         raise StartError(f"{path}: {exc}") from exc
@@ -312,10 +307,10 @@ def load_persistent_state(directory: ClusterDirectory) -> PersistentState:
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
     from pycluster.shared_state.initial_state import STATE_FILE_NAME
     from pycluster.shared_state.state_file import load
-    from pycluster.shared_state.state_format import StateFileError, to_persistent_state
+    from pycluster.shared_state.state_format import StateFileError
 
     try:
-        _state_file, saved = load(directory.path / STATE_FILE_NAME)
+        _state_file, state = load(directory.path / STATE_FILE_NAME)
     except (OSError, StateFileError) as exc:
         raise SupervisorError(f"{directory.path / STATE_FILE_NAME}: {exc}") from exc
-    return to_persistent_state(saved, clock.new_node_id)
+    return state

@@ -4,6 +4,7 @@ Backup folders and connection strings are local to a host. The fact `host ID DUT
 that the host performs the duty.
 """
 
+import json
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_map import ClusterMap
 
 BACKUPS, FOLLOWER = "backs up", "follows"
+BACKUP_INTERVAL, BACKUP_COUNT = "backup interval", "backup count"
 
 
 @attrs.frozen
@@ -60,6 +62,16 @@ def duties_in(facts: Facts) -> Iterator[Duty]:
         if name.startswith("host ") and subject:
             _, host_id, kind = name.split(" ", 2)
             yield Duty(host_id, kind, subject)
+
+
+def describe_scope(database: str, **scope: Collection[str]) -> dict[str, str]:
+    """Return the facts of a database's followed `tables` or `schemas`."""
+    return {f"followed {kind} {database}": json.dumps(sorted({*names})) for kind, names in scope.items()}
+
+
+def scope_of(facts: Facts, database: str, kind: str) -> tuple[str, ...]:
+    """Return the followed `tables` or `schemas` of a database."""
+    return tuple(json.loads(facts.get(f"followed {kind} {database}") or "[]"))
 
 
 def ended_duties(cluster_map: ClusterMap, leaving: Collection[str] = ()) -> list[Duty]:

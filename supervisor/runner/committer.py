@@ -14,7 +14,6 @@ from pycluster.supervisor.changes.cluster_wide_change import (
     unapplied_problems,
     validate_on_hosts,
 )
-from pycluster.supervisor.changes.description.migration import resolve_disagreements
 from pycluster.supervisor.changes.description.reconciliation import compression_to_commit, facts_to_commit
 from pycluster.supervisor.changes.user_registration import register_local_users
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -30,6 +29,7 @@ from pycluster.supervisor.configuration.facts import (
 from pycluster.supervisor.configuration.port_facts import describe_ports
 from pycluster.supervisor.configuration.swaps import Swaps, conflicts, swaps_for, to_change, without_facts
 from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.migrations.description import resolve_disagreements
 from pycluster.supervisor.errors import InvalidChangeError, RefusedChangeError, SupervisorError
 from pycluster.supervisor.runner.described_host import DescribedHost
 from pycluster.supervisor.runner.process_tree import ProcessTree

@@ -34,7 +34,6 @@ from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.join_files import end_probation, read_probation, write_probation, write_seed
 from pycluster.shared_state.lease_page import read_page
 from pycluster.shared_state.state_file import StateFile, load
-from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.errors import InputError
@@ -84,7 +83,7 @@ async def running_bus(spec: BusSpec) -> AsyncIterator[None]:
 
 def cluster_map_in(spec: BusSpec) -> ClusterMap:
     """Return the committed cluster map from a host's state file."""
-    return to_persistent_state(load(spec.directory / STATE_FILE_NAME)[1], lambda: "").committed_map
+    return load(spec.directory / STATE_FILE_NAME)[1].committed_map
 
 
 async def until(condition: Callable[[], bool]) -> None:

@@ -1,16 +1,19 @@
 """Converts between a host's backup schedule and follower, and their facts. No I/O."""
 
-import json
-from collections.abc import Collection
-
 import attrs
 
 from pycluster.supervisor.configuration.facts import Facts
-from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER, Duty
+from pycluster.supervisor.directory.duties import (
+    BACKUP_COUNT,
+    BACKUP_INTERVAL,
+    BACKUPS,
+    FOLLOWER,
+    Duty,
+    describe_scope,
+    scope_of,
+)
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
-
-BACKUP_INTERVAL, BACKUP_COUNT = "backup interval", "backup count"
 
 
 def describe_duties(host_id: str, schedule: Schedule, follower: FollowerSettings | None) -> dict[str, str]:
@@ -30,16 +33,6 @@ def describe_duties(host_id: str, schedule: Schedule, follower: FollowerSettings
 def describe_schedule(schedule: Schedule) -> dict[str, str]:
     """Return the facts of a backup schedule."""
     return {BACKUP_INTERVAL: str(schedule.every_s), BACKUP_COUNT: str(schedule.keep)}
-
-
-def describe_scope(database: str, **scope: Collection[str]) -> dict[str, str]:
-    """Return the facts of a database's followed `tables` or `schemas`."""
-    return {f"followed {kind} {database}": json.dumps(sorted({*names})) for kind, names in scope.items()}
-
-
-def scope_of(facts: Facts, database: str, kind: str) -> tuple[str, ...]:
-    """Return the followed `tables` or `schemas` of a database."""
-    return tuple(json.loads(facts.get(f"followed {kind} {database}") or "[]"))
 
 
 def schedule_with(schedule: Schedule, facts: Facts) -> Schedule:

@@ -5,15 +5,10 @@ from typing import Protocol
 
 import attrs
 
-from pycluster.supervisor.changes.description.duties import (
-    BACKUP_COUNT,
-    BACKUP_INTERVAL,
-    describe_schedule,
-    schedule_with,
-)
+from pycluster.supervisor.changes.description.duties import describe_schedule, schedule_with
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.configuration.facts import Facts
-from pycluster.supervisor.directory.duties import BACKUPS
+from pycluster.supervisor.directory.duties import BACKUP_COUNT, BACKUP_INTERVAL, BACKUPS
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 

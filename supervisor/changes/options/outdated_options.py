@@ -12,7 +12,7 @@ import attrs
 from pycluster.runtime.setting_scopes import SECRET_SETTINGS
 from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, cluster_databases_count
 from pycluster.supervisor.changes.checks.settings_validation import cluster_wide_restriction
-from pycluster.supervisor.changes.description.duties import BACKUP_COUNT, BACKUP_INTERVAL, describe_duties
+from pycluster.supervisor.changes.description.duties import describe_duties
 from pycluster.supervisor.changes.description.options import stated_facts, without_port_options
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.duty_options import DutyChange
@@ -26,7 +26,7 @@ from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
 from pycluster.supervisor.configuration.port_facts import describe_ports, port_of, setting_fact
 from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.configuration.user_history import USER_OPTIONS
-from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER, Duty
+from pycluster.supervisor.directory.duties import BACKUP_COUNT, BACKUP_INTERVAL, BACKUPS, FOLLOWER, Duty
 
 _BACKUP_OPTIONS = {BACKUP_INTERVAL: "--backup-every", BACKUP_COUNT: "--backup-keep"}
 _DUTY_OPTIONS = {BACKUPS: "--backup-dir and the backup schedule", FOLLOWER: "the follower's options"}

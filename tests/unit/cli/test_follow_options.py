@@ -8,11 +8,12 @@ from unit.supervisor.changes.test_joining import joining_host
 from unit.supervisor.planning import OWN_HOST, observation
 
 from pycluster.cli.options.follow import FollowOptions
-from pycluster.supervisor.changes.description.duties import describe_duties, describe_scope
+from pycluster.supervisor.changes.description.duties import describe_duties
 from pycluster.supervisor.changes.observation import Observation
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.last_start import LastStart
+from pycluster.supervisor.directory.duties import describe_scope
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.errors import InputError
 

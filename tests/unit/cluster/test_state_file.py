@@ -11,7 +11,7 @@ from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
 from pycluster.shared_state import state_format
 from pycluster.shared_state.state_file import StateFile, load
-from pycluster.shared_state.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
+from pycluster.shared_state.state_format import HEADER_BYTES, StateFileError, parse
 
 FIRST = initial_state(planned_cluster_map(), HOST_ID)
 
@@ -124,16 +124,20 @@ def test_file_of_an_earlier_release_is_updated_in_place(path, monkeypatch, versi
     assert (saved, load(path)[1], path.stat().st_ino) == (nth_state(1), nth_state(2), inode)
 
 
-def test_format_version_1_is_readable(version_1_state):
-    state = parse(version_1_state)
-    assert isinstance(state, LegacyState)
+def test_format_version_1_is_converted_by_the_next_save(path, version_1_state):
+    path.write_bytes(version_1_state)
+    file, state = load(path)
     assert state.incarnation == 3
-    assert [node.node_id for node in state.view.nodes] == [node.node_id for node in planned_view().nodes]
+    assert [*state.committed_map.members_by_id] == [node.node_id for node in planned_view().nodes]
+    file.save(state)
+    assert parse(path.read_bytes()).state == state
 
 
-def test_corrupted_format_version_1_is_rejected(version_1_state):
+def test_corrupted_format_version_1_is_rejected(path, version_1_state):
     for length in range(len(version_1_state)):
+        path.write_bytes(version_1_state[:length])
         with pytest.raises(StateFileError):
-            parse(version_1_state[:length])
+            load(path)
+    path.write_bytes(version_1_state[:-1] + b"\0")
     with pytest.raises(StateFileError, match="checksum"):
-        parse(version_1_state[:-1] + b"\0")
+        load(path)

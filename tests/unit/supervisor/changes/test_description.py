@@ -9,13 +9,7 @@ from unit.supervisor.port_options import port_options
 
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.supervisor.changes.description.duties import (
-    BACKUP_COUNT,
-    BACKUP_INTERVAL,
-    describe_duties,
-    describe_scope,
-)
-from pycluster.supervisor.changes.description.migration import resolve_disagreements
+from pycluster.supervisor.changes.description.duties import describe_duties
 from pycluster.supervisor.changes.description.reconciliation import facts_to_commit
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -24,7 +18,14 @@ from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.port_facts import conflicting_ports, describe_ports, with_port_facts
 from pycluster.supervisor.configuration.ports import Port
-from pycluster.supervisor.directory.duties import check_duties_continue, ended_duties
+from pycluster.supervisor.directory.duties import (
+    BACKUP_COUNT,
+    BACKUP_INTERVAL,
+    check_duties_continue,
+    describe_scope,
+    ended_duties,
+)
+from pycluster.supervisor.directory.migrations.description import resolve_disagreements
 from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.follower_settings import FollowerSettings

@@ -10,7 +10,7 @@ from unit.supervisor.port_options import port_options
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.map.fact_names import FACT_PREFIX
 from pycluster.supervisor.changes.change_messages import describe_plan
-from pycluster.supervisor.changes.description.duties import BACKUP_COUNT, schedule_with
+from pycluster.supervisor.changes.description.duties import schedule_with
 from pycluster.supervisor.changes.options.duty_options import BackupOptions
 from pycluster.supervisor.changes.options.host_options import HostOptions
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -22,6 +22,7 @@ from pycluster.supervisor.configuration.port_facts import describe_ports, with_p
 from pycluster.supervisor.configuration.swaps import conflicts, to_change
 from pycluster.supervisor.configuration.user_history import effective_users
 from pycluster.supervisor.configuration.users import accepts_password
+from pycluster.supervisor.directory.duties import BACKUP_COUNT
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.errors import ConflictError
 

@@ -21,7 +21,6 @@ from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.state_file import load
-from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.changes.checks.ports import bind_errno, find_free_port_range
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.bus_state import write_initial_state
@@ -92,9 +91,7 @@ class Host:
     @property
     def members(self) -> set[str]:
         """The node names in the cluster map, read from the bus's state file."""
-        cluster_map = to_persistent_state(
-            load(self.directory.path / STATE_FILE_NAME)[1], clock.new_node_id
-        ).committed_map
+        cluster_map = load(self.directory.path / STATE_FILE_NAME)[1].committed_map
         return {member.name for member in cluster_map.members}
 
     @property

@@ -6,14 +6,9 @@ wins, unless another host's value protects more data.
 
 from math import ceil
 
-from pycluster.supervisor.changes.description.duties import (
-    BACKUP_COUNT,
-    BACKUP_INTERVAL,
-    describe_scope,
-    scope_of,
-)
 from pycluster.supervisor.configuration.facts import Facts
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.directory.duties import BACKUP_COUNT, BACKUP_INTERVAL, describe_scope, scope_of
 
 
 def resolve_disagreements(own: Facts, cluster: Facts) -> dict[str, str]:

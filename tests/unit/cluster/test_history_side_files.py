@@ -9,7 +9,7 @@ from unit.supervisor.diagnostics.test_history_gaps import FIRST, LAST, MAP, SECO
 from pycluster.cluster.history.record import to_json_line
 from pycluster.shared_state.history import HISTORY_FILE_NAME, HistoryFile, read_history
 from pycluster.shared_state.history_text import describe_failover
-from pycluster.shared_state.legacy_history import migrate_side_files, without_refuted_changes
+from pycluster.shared_state.migrations.history_side_files import migrate_side_files, without_refuted_changes
 from pycluster.supervisor.diagnostics.history import collect_history
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
