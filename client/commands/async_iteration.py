@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import anyio
 
@@ -22,7 +22,9 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
-lazy from pycluster.client.executors.async_executor import AsyncExecutor
+
+if TYPE_CHECKING:
+    from pycluster.client.executors.async_executor import AsyncExecutor
 
 
 class AsyncIteration[V: (bytes, str)](ABC):
@@ -32,7 +34,8 @@ class AsyncIteration[V: (bytes, str)](ABC):
     error. pycluster's cursors guarantee this. On other servers, :class:`Coverage` verifies the scan.
     """
 
-    _executor: AsyncExecutor
+    if TYPE_CHECKING:  # the executors are a higher layer
+        _executor: AsyncExecutor
     hscan: Any
     sscan: Any
     zscan: Any

@@ -4,7 +4,7 @@
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pycluster.client.address import Address
 from pycluster.client.commands import info
@@ -22,7 +22,9 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.slots import key_slot
-lazy from pycluster.client.executors.executor import Executor
+
+if TYPE_CHECKING:
+    from pycluster.client.executors.executor import Executor
 
 
 class Iteration[V: (bytes, str)](ABC):
@@ -32,7 +34,8 @@ class Iteration[V: (bytes, str)](ABC):
     error. pycluster's cursors guarantee this. On other servers, :class:`Coverage` verifies the scan.
     """
 
-    _executor: Executor
+    if TYPE_CHECKING:  # the executors are a higher layer
+        _executor: Executor
     hscan: Any
     sscan: Any
     zscan: Any
