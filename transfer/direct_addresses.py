@@ -16,7 +16,10 @@ from pycluster.supervisor.directory.bus_state import multi_host_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.connections.probe import map_concurrently
 lazy from pycluster.cluster.map.cluster_map import MemberRecord
+lazy from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 lazy from pycluster.cluster.view import NodeRecord
+lazy from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus
+lazy from pycluster.supervisor.monitoring.sample import locate_node
 
 CACHE_TTL_MS = 10_000
 BUS_TIMEOUT_S = 0.5
@@ -80,8 +83,6 @@ class DirectAddresses:
 
 def direct_address(config: ClusterConfig, node: NodeRecord | MemberRecord) -> HostPort:
     """Return the address that `locate_node` selects for a node."""
-    from pycluster.supervisor.monitoring.sample import locate_node
-
     target = locate_node(config, node, 0).target
     return target.host, target.port
 
@@ -94,8 +95,5 @@ def _aliases(host: str, port: int, announced: AnnouncedAddress) -> list[HostPort
 
 def _query_nodes(bus_socket: Path) -> list[NodeRecord]:
     """Return the nodes of all hosts, or an empty list if the bus does not respond."""
-    from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus
-
     status = try_query_bus(bus_socket, BusStatusRequest(with_nodes=True), BusStatus, timeout_s=BUS_TIMEOUT_S)
     return [each.record for each in status.nodes] if status else []

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
+lazy from ssl import SSLCertVerificationError
 
 from pycluster.runtime.bind import connect_host
 from pycluster.runtime.polling import poll
@@ -11,9 +12,26 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.transfer.errors import DisconnectedError, StaleDataError, TransferError
+lazy from pycluster.client.address import Address
 lazy from pycluster.client.cluster import Cluster
+lazy from pycluster.client.errors import (
+    AuthenticationError,
+    ConnectionLostError,
+    DeadlineExceededError,
+    NoNodeReachableError,
+    NoPermissionError,
+    ProtocolError,
+    UsageError,
+)
+lazy from pycluster.client.url import parse_url
 lazy from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+lazy from pycluster.supervisor.diagnostics.hosts import lease_problem
+lazy from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 lazy from pycluster.supervisor.directory.layout import ClusterDirectory
+lazy from pycluster.supervisor.monitoring.connections.probe import client_options
+lazy from pycluster.transfer.direct_addresses import DirectAddresses, direct_address
+lazy from pycluster.transfer.freshness import RETRY_DELAY_S, WAIT_TIMEOUT_MS
+lazy from pycluster.transfer.replies import is_unknown_database
 
 TLS_URL_EXAMPLE = "rediss://HOST:PORT?ssl_ca_certs=FILE"
 CONNECT_TIMEOUT_S = 4.0
@@ -29,9 +47,6 @@ def endpoint_from_url(text: str, password: str | None) -> Endpoint:
     Raises:
         UsageError: the URL has no host, or selects a database.
     """
-    from pycluster.client.errors import UsageError
-    from pycluster.client.url import parse_url
-
     parsed = parse_url(text if "://" in text else f"redis://{text}")
     settings: dict[str, Any] = {
         name: value
@@ -47,8 +62,6 @@ def endpoint_from_url(text: str, password: str | None) -> Endpoint:
 
 def endpoint_name(endpoint: Endpoint) -> str:
     """Return a URL for messages and manifests: the scheme and addresses, without credentials or settings."""
-    from pycluster.client import Address
-
     seeds, settings = endpoint
     addresses = ",".join(str(Address(*seed)) for seed in seeds)
     return f"{'rediss' if settings.get('ssl') else 'redis'}://{addresses}"
@@ -90,11 +103,10 @@ def shard_address(directory: ClusterDirectory, config: ClusterConfig, plain_port
     if plain_port in config.port_numbers("redis", "memcached"):
         # No node serves the Redis protocol at these ports.
         return _primary_address(directory, config, plain_port)
-    if plain_port in config.relayed_ports:
-        from pycluster.supervisor.directory.bus_state import load_cluster_map
-
-        if all(shard.plain_port != plain_port for shard in load_cluster_map(directory).shards):
-            raise _no_shard_error(directory, plain_port)
+    if plain_port in config.relayed_ports and all(
+        shard.plain_port != plain_port for shard in load_cluster_map(directory).shards
+    ):
+        raise _no_shard_error(directory, plain_port)
     return connect_host(config.host), plain_port
 
 
@@ -104,8 +116,6 @@ def all_endpoints(path: Path) -> dict[int, Endpoint]:
     Raises:
         StaleDataError: this host has no lease, so its cluster map may lack shards.
     """
-    from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
-
     directory, config = open_cluster(path)
     if not has_other_hosts(directory):
         return endpoints_by_port(path)
@@ -125,16 +135,10 @@ def current_primaries(path: Path, plain_port: int) -> list[tuple[str, int]]:
 
 
 def _client_settings(directory: ClusterDirectory, config: ClusterConfig) -> dict[str, Any]:
-    from pycluster.supervisor.monitoring.connections.probe import client_options
-    from pycluster.transfer.direct_addresses import DirectAddresses
-
     return {**client_options(config), "address_remap": DirectAddresses(directory, config)}
 
 
 def _wait_for_lease(directory: ClusterDirectory) -> None:
-    from pycluster.supervisor.diagnostics.hosts import lease_problem
-    from pycluster.transfer.freshness import RETRY_DELAY_S, WAIT_TIMEOUT_MS
-
     for _ in poll(WAIT_TIMEOUT_MS / 1_000, RETRY_DELAY_S):
         if not (reason := lease_problem(directory)):
             return
@@ -151,9 +155,6 @@ def _primary_address(directory: ClusterDirectory, config: ClusterConfig, plain_p
 def _primary_addresses(
     directory: ClusterDirectory, config: ClusterConfig, plain_port: int
 ) -> Iterator[tuple[str, int]]:
-    from pycluster.supervisor.directory.bus_state import load_cluster_map
-    from pycluster.transfer.direct_addresses import direct_address
-
     cluster_map = load_cluster_map(directory)
     for shard in cluster_map.shards:
         if shard.plain_port == plain_port:
@@ -169,17 +170,6 @@ def _no_shard_error(directory: ClusterDirectory, plain_port: int) -> SupervisorE
 
 def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
     """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
-    from ssl import SSLCertVerificationError
-
-    from pycluster.client.errors import (
-        AuthenticationError,
-        ConnectionLostError,
-        DeadlineExceededError,
-        NoPermissionError,
-        ProtocolError,
-    )
-    from pycluster.transfer.replies import is_unknown_database
-
     if _has_cause(error, AuthenticationError):
         detail = "wrong username or password" if settings.get("password") else "a password is required"
         return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
@@ -223,9 +213,6 @@ def connect_endpoint(side: str, endpoint: Endpoint, **extra_settings: Any) -> It
     Raises:
         TransferError: no seed accepted the connection. The message names ``side``.
     """
-    from pycluster.client import Cluster
-    from pycluster.client.errors import ConnectionLostError, NoNodeReachableError
-
     ((host, port), *others), settings = endpoint
     settings = {"connect_timeout_s": CONNECT_TIMEOUT_S, **settings, **extra_settings}
     with translate_tls_file_errors(side):
