@@ -23,6 +23,9 @@ lazy from pycluster.client.patterns.cache.cache import Cache
 lazy from pycluster.client.patterns.steps.async_driver import AsyncDriver
 lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 
+SPARE_CACHES_MAX: Final = 8
+"""Limits the caches that are kept for future event loops. One garbage collection can finish many loops."""
+
 type _LoopReference = weakref.ref[asyncio.AbstractEventLoop]
 type NearFactory = Callable[[Any], Any] | None
 """Takes a client, and returns the ``near`` argument of its read-through cache."""
@@ -124,8 +127,10 @@ class Clients:
         caches = self._async_caches.setdefault(_cache_name(config, options, near), {})
         loop = weakref.ref(asyncio.get_running_loop())
         if (cache := caches.get(loop)) is None:
-            finished = (caches.pop(each, None) for each in caches.copy() if _is_finished(each))
-            if (cache := next(filter(None, finished), None)) is None:
+            finished = [each for each in caches.copy() if _is_finished(each)]
+            for each in finished[SPARE_CACHES_MAX:]:
+                caches.pop(each, None)
+            if (cache := next(filter(None, (caches.pop(each, None) for each in finished)), None)) is None:
                 with defer_forks():
                     from pycluster.client.patterns.cache.async_cache import AsyncCache
 
