@@ -10,6 +10,8 @@ from collections.abc import Callable
 from threading import get_ident
 from typing import Any
 
+lazy import trio
+
 from pycluster.client.forks import (
     IS_CURRENT,
     defer_forks,
@@ -33,23 +35,18 @@ def running_loop() -> Any:
     loop = asyncio_loop()
     if loop is not None:
         return loop
-    import trio
-
     return trio.lowlevel.current_trio_token()
 
 
 def make_loop_check() -> Callable[[], bool]:
     """Return a predicate that checks whether it is being called from the event loop that is running now.
 
-    Getting the running loop costs a system call in Python 3.11. The predicate avoids that call.
-    It is also false in a forked child that has yet to reset its clients.
+    It is also false in another thread, and in a forked child that has yet to reset its clients.
     """
     loop = asyncio_loop()
     if loop is not None:
-        thread, is_running = get_ident(), loop.is_running
-        return lambda: get_ident() == thread and is_running() and IS_CURRENT[0] == 1
-    import trio
-
+        thread = get_ident()
+        return lambda: asyncio_loop() is loop and get_ident() == thread and IS_CURRENT[0] == 1
     current, token = trio.lowlevel.current_trio_token, trio.lowlevel.current_trio_token()
 
     def is_same_event_loop() -> bool:

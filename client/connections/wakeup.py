@@ -9,7 +9,6 @@ class Wakeup:
 
     A plain lock serves as a binary semaphore, because its methods are atomic. ``threading.Condition`` and
     ``threading.Event`` can stay locked forever if a signal handler raises just as their lock is acquired.
-    CPython 3.11's ``SimpleQueue.get`` can block forever if its thread is preempted past the timeout.
     """
 
     __slots__ = ("_gate",)

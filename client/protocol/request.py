@@ -311,7 +311,7 @@ class OperationRunner(ABC):
 
 
 _TYPES_SHOWN_MAX = 16
-_ABSENT: Final = object()
+_ABSENT: Final = sentinel("_ABSENT")
 _INVALID_ARGUMENT_ERRORS: Final = (TypeError, AttributeError, ValueError, OverflowError)
 """A builder does no I/O and depends only on its arguments, so these errors mean that they are invalid."""
 

@@ -32,7 +32,6 @@ def interrupt(work: Callable[[], object], step: int, path: str = CLIENT_DIRECTOR
         return trace
 
     gc.disable()  # finalizers of earlier clients would count as steps
-    sys._getframe().f_trace_opcodes = True  # otherwise Python 3.12 and 3.13 emit no opcode events
     sys.settrace(trace)
     try:
         work()

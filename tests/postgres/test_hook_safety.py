@@ -204,17 +204,17 @@ def test_date_that_asyncpg_sends_as_infinity_depends_on_the_whole_table(shop, da
     assert not reads.is_hit()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="requires template strings")
 def test_template_string_is_tracked(shop, caplog):
-    def query(template):
-        names = {"table": "counters", "id": 1, "word": "now", "sql": psycopg.sql.SQL("AND true")}
-        return lambda: shop.rows(eval(f't"{template}"', names))
+    table, row, word, condition = "counters", 1, "now", psycopg.sql.SQL("AND true")
 
-    read = query("SELECT n FROM {table:i} WHERE id = {id} {sql:q}")
+    def read():
+        return shop.rows(t"SELECT n FROM {table:i} WHERE id = {row} {condition:q}")
+
+    def read_relative_date():
+        return shop.rows(t"SELECT {word}::date > '2000-01-01' FROM counters")
+
     shop.assert_tracks(shop.cached(read), INCREMENT, read)
-    assert_not_cached(
-        shop.cached(query("SELECT {word}::date > '2000-01-01' FROM counters")), caplog, "relative"
-    )
+    assert_not_cached(shop.cached(read_relative_date), caplog, "relative")
 
 
 def assert_write_is_seen(shop, write, commit):

@@ -51,7 +51,7 @@ _FIND_TOKENS: Final = re.compile(
     | (?:[0-9][0-9_]*\.?|\.[0-9])[0-9_]*(?:[eE][+-]?[0-9]+)?
     | (?P<string> {ESCAPE_STRING} | '[^']*+'
         | \$(?P<tag>(?:[{_LETTER}][{_LETTER}0-9]*)?)\$.*?\$(?P=tag)\$ )
-    | (?P<quoted> "(?>(?:[^"]++|"")*)" )
+    | (?P<quoted> "(?:[^"]++|"")*+" )
     | (?P<unreadable> /\* | ['"] | [uU]&" )
     | (?P<word> [{_LETTER}][{_LETTER}0-9$]*+ )
     | (?P<operator> (?:(?!--|/\*|%[sbt(])(?:%%|[-+*/<>=~!@\#%^&|`?]))+ )

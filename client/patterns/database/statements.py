@@ -56,7 +56,7 @@ _UNPARSED: Final = frozenset({"/*", "'", '"'})
 """The start of a nested comment, or of an unterminated comment, string or identifier."""
 _MATCH_SIMPLE_WRITE: Final = re.compile(r"\s*(?:insert|update|delete)\b[^;]*+\Z", re.IGNORECASE).match
 _MATCH_TARGET: Final = re.compile(
-    r"""\s* (?:insert\s+into|update|delete\s+from) \s+ (?>(?:only\s+)?) (?>(?:(?:\w+|"\w+")\.)?)
+    r"""\s* (?:insert\s+into|update|delete\s+from) \s+ (?:only\s+)?+ (?:(?:\w+|"\w+")\.)?+
     (?P<quote>"?) (?P<table>\w{1,63}) (?P=quote) (?=\s*\(|\s+\w|\s*\Z)""",
     re.VERBOSE | re.IGNORECASE | re.ASCII,
 ).match

@@ -4,9 +4,9 @@ import re
 from typing import Final
 
 # A string continues after whitespace with a line break, and its further parts keep the escapes of the first.
-_CONTINUATION: Final = r"(?>(?:[ \t\f\v]|--[^\n\r]*+)*)[\n\r](?>(?:[ \t\n\r\f\v]|--[^\n\r]*+)*)"
-_WITH_ESCAPES: Final = r"'(?>(?:[^'\\]++|\\.|'')*)'"
-ESCAPE_STRING: Final = rf"[eE]{_WITH_ESCAPES}(?>(?:{_CONTINUATION}{_WITH_ESCAPES})*)"
+_CONTINUATION: Final = r"(?:[ \t\f\v]|--[^\n\r]*+)*+[\n\r](?:[ \t\n\r\f\v]|--[^\n\r]*+)*+"
+_WITH_ESCAPES: Final = r"'(?:[^'\\]++|\\.|'')*+'"
+ESCAPE_STRING: Final = rf"[eE]{_WITH_ESCAPES}(?:{_CONTINUATION}{_WITH_ESCAPES})*+"
 """The pattern of an ``E''`` string. It requires ``re.DOTALL``."""
 
 _LETTER: Final = r"A-Za-z_\x80-\U0010ffff"
@@ -18,7 +18,7 @@ _FIND_NONCONFORMING_TOKENS: Final = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 ).finditer
-_MATCH_CONFORMING_STRING: Final = re.compile(r"'(?>(?:[^']++|'')*)'").fullmatch
+_MATCH_CONFORMING_STRING: Final = re.compile(r"'(?:[^']++|'')*+'").fullmatch
 
 
 def has_ambiguous_string(sql: str) -> bool:

@@ -3,7 +3,6 @@
 import functools
 import re
 from collections.abc import Callable, Sequence
-from os.path import commonprefix
 from typing import Any, Final, NamedTuple
 
 KEY_MARKER: Final = "pyclusterkeymarker"
@@ -63,7 +62,7 @@ def infer_key_pattern(make_key: Callable[[str, Any], str], version: Any) -> KeyP
         is_embedded = all(map(re.compile(template, re.DOTALL).fullmatch, keys))
         forms.add(f"{template}(?::part:.*)?" if is_embedded else _rewritten_key_regex(keys))
         samples += keys
-    glob = escape_glob(commonprefix(samples)) + "*"  # noqa: RUF071  these are keys, not paths
+    glob = escape_glob(_common_prefix(samples)) + "*"
     specific = sorted(form for form in forms if not re.fullmatch(form, "\0"))
     return KeyPattern(glob, re.compile("|".join(specific) or "(?!)", re.DOTALL), len(specific) < len(forms))
 
@@ -80,7 +79,7 @@ def infer_hashed_key_pattern(make_key: Callable[[str], str], prefix: str, suffix
     keys = [make_key(sample) for sample in samples]
     if keys[0] == prefix + samples[0] + suffix:
         return None
-    start = commonprefix(keys)  # noqa: RUF071  these are keys, not paths
+    start = _common_prefix(keys)
     if len(set(map(len, keys))) > 1:
         return KeyPattern(escape_glob(start) + "*")
     columns = ["".join(set(column)) for column in zip(*keys, strict=True)]
@@ -91,9 +90,14 @@ def infer_hashed_key_pattern(make_key: Callable[[str], str], prefix: str, suffix
     return KeyPattern(escape_glob(start) + "?" * (len(columns) - len(start)), re.compile(regex, re.DOTALL))
 
 
+def _common_prefix(keys: Sequence[str]) -> str:
+    first, last = min(keys), max(keys)
+    return first[: next((index for index, char in enumerate(first) if char != last[index]), len(first))]
+
+
 def _rewritten_key_regex(keys: Sequence[str]) -> str:
     """Return a regular expression for keys that do not contain the original key and version."""
-    prefix = commonprefix(keys)  # noqa: RUF071  these are keys, not paths
+    prefix = _common_prefix(keys)
     if not prefix and all(_HEX_DIGEST_PATTERN.fullmatch(key) and len(key) == len(keys[0]) for key in keys):
         return f"[0-9a-f]{{{len(keys[0])}}}(?::part:.*)?"
     return f"{re.escape(prefix)}.*"

@@ -120,7 +120,6 @@ class FollowedTable:
         return f"{self.name}:{column}:".encode()
 
 
-# With slots, attrs replaces `cached_property`, whose lock in Python 3.11 a forked child could inherit.
 @attrs.frozen
 class Subscription:
     """Everything that a client must know in order to name the tags that a follower deletes.

@@ -6,6 +6,8 @@ import contextvars
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 
+lazy import trio
+
 from pycluster.client.connections.event_loop import asyncio_loop, make_loop_check, running_loop
 from pycluster.client.patterns.steps.steps import Steps
 
@@ -74,6 +76,4 @@ class LoopRunner:
             # With the calling thread's context, anyio would treat the task as part of that thread's scope.
             contextvars.Context().run(asyncio.run_coroutine_threadsafe, function(), self._loop)
         else:
-            import trio
-
             self._loop.run_sync_soon(trio.lowlevel.spawn_system_task, function)

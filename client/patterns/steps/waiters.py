@@ -31,7 +31,7 @@ HEARTBEAT_INTERVAL_MS: Final = 1_000
 HEAD_TIMEOUT_MS: Final = 5_000
 """A head is skipped if it has had no heartbeat for this long beyond the timeout of a command."""
 
-_POLL_QUEUE: Final = object()
+_POLL_QUEUE: Final = sentinel("_POLL_QUEUE")
 
 
 @attrs.define(eq=False)

@@ -182,7 +182,10 @@ def test_async_client_works_in_a_child_that_was_forked_inside_an_event_loop(fork
         await client.aclose()
 
     def run_new_loop():
-        asyncio._set_running_loop(None)
+        # A fork from C runs no handler of asyncio, whose stale state would keep any new task from starting.
+        if (loop := asyncio._get_running_loop()) is not None:
+            asyncio._leave_task(loop, asyncio.current_task())
+            asyncio._set_running_loop(None)
         asyncio.run(work())
 
     async def main():

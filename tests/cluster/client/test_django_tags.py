@@ -1,6 +1,7 @@
 """The Django cache backend's tags and cached functions."""
 
 import asyncio
+import inspect
 import random
 from collections.abc import Callable
 from typing import Any
@@ -82,7 +83,7 @@ def test_cached_results_are_ordinary_keys_of_the_cache(cache: ClusterCache, is_a
     def call() -> Any:
         return asyncio.run(function(7)) if is_async else function(7)
 
-    assert asyncio.iscoroutinefunction(function) == is_async
+    assert inspect.iscoroutinefunction(function) == is_async
     assert (call(), call(), cache.get("user:7"), cache.keys("*")) == (0, 0, 0, [function.key(7)])
     removals: list[Callable[[], object]] = [
         lambda: cache.delete("user:7"),

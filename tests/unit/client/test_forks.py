@@ -168,7 +168,3 @@ def test_every_lock_of_the_client_is_known_to_be_reset_after_a_fork():
     folder = CHECKOUT / "client"
     sources = {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*.py")}
     assert {name for name, text in sources.items() if creates_lock(text)} == RESET_LOCKS
-    # In Python 3.11, `cached_property` has a lock. In a class with slots, attrs replaces it.
-    with_properties = {name for name, text in sources.items() if "@functools.cached_property" in text}
-    assert with_properties == {"protocol/request.py", "patterns/freshness/subscription.py"}
-    assert not any("slots=False" in sources[name] for name in with_properties)

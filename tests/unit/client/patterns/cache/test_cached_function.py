@@ -1,7 +1,7 @@
 """Pickling and introspection of cached functions. These tests need no server."""
 
-import asyncio
 import copy
+import inspect
 import pickle
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
@@ -48,7 +48,7 @@ def test_bound_cached_method_is_pickled_with_its_instance() -> None:
 
 
 def test_frameworks_detect_async_cached_functions() -> None:
-    for is_async in (asyncio.iscoroutinefunction, is_async_callable):
+    for is_async in (inspect.iscoroutinefunction, is_async_callable):
         assert (is_async(price), is_async(stock)) == (False, True)
 
 
