@@ -42,7 +42,7 @@ def new_rng() -> random.Random:
     # Imported lazily to keep server startup fast.
     import random
 
-    return random.Random(os.urandom(16))
+    return random.Random()
 
 
 def new_token() -> str:
