@@ -218,8 +218,8 @@ def lowest_versions(django_driver):
         await engine.dispose()
 
     asyncio.run(check_asyncpg())
-    for name, version in VERSIONS_MIN.items():
-        assert sys.modules[name] is None or sys.modules[name].__version__.split()[0] == version
+    for name in ("django", "sqlalchemy", "pg8000"):
+        assert sys.modules[name].__version__ == VERSIONS_MIN[name]
 
 
 if __name__ == "__main__":

@@ -35,8 +35,9 @@ from pycluster.client.patterns.database import (
 pytestmark = pytest.mark.extended
 
 LOWEST_VERSIONS = (
-    *("django==4.2", "sqlalchemy==2.0.2", "psycopg[binary]==3.1.8", "psycopg2-binary==2.9.5"),
-    *("asyncpg==0.27.0", "pg8000==1.30.1"),
+    *("django==6.1.3", "sqlalchemy==2.0.52", "pg8000==1.30.1"),
+    # The hooks accept older versions of these drivers, which have no wheels for this Python.
+    *("psycopg[binary]==3.3.6", "psycopg2-binary==2.9.13", "asyncpg==0.32.0"),
 )
 
 
@@ -67,7 +68,7 @@ def test_new_process(shop, cache_cluster, case):
 
 def test_old_orm_is_unwatched_with_one_warning(shop, cache_cluster):
     log = run_case(shop, cache_cluster, "old_orm")
-    assert log.count("sqlalchemy 1.4.54 is not supported, upgrade it to 2.0.2 or later") == 1
+    assert log.count("sqlalchemy 1.4.54 is not supported, upgrade it to 2.0.52 or later") == 1
 
 
 @pytest.mark.parametrize("django_driver", ["psycopg", "psycopg2"])

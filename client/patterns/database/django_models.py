@@ -75,7 +75,7 @@ def _convert(field: Any, value: Any) -> Any:
 def _compares_plainly(field: Any) -> bool:
     lookup = field.get_lookup("exact")
     is_builtin = lookup.lookup_name == "exact" and lookup.__module__.startswith("django.")
-    return is_builtin and not hasattr(field, "get_placeholder")
+    return is_builtin and not hasattr(field, "get_placeholder_sql")
 
 
 @functools.cache

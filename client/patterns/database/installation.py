@@ -21,8 +21,8 @@ log = logging.getLogger(__name__)
 
 ORMS: Final = ("django", "sqlalchemy")
 VERSIONS_MIN: Final = {
-    "django": "4.2",
-    "sqlalchemy": "2.0.2",
+    "django": "6.1.3",
+    "sqlalchemy": "2.0.52",
     "psycopg": "3.1.8",
     "psycopg2": "2.9.5",
     "asyncpg": "0.27.0",

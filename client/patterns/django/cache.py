@@ -181,7 +181,7 @@ class ClusterCache(Backend):
         """Async version of :meth:`get_or_set`."""
         if (value := await self.aget(key, MISSING, version)) is not MISSING:
             return value
-        if not tags:  # since Django 6.1, the inherited method would run `get_or_set` in the ORM's thread
+        if not tags:  # the inherited method would run `get_or_set` in the ORM's thread
             value = default() if callable(default) else default
             await self.aadd(key, value, timeout, version)
             return await self.aget(key, value, version)
