@@ -22,12 +22,6 @@ from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 KILL_INTERVAL_S = 2.0
 TESTS = Path(__file__).parents[1]
-INTERPRETERS = {
-    "4.2": sys.executable,
-    "5.2": sys.executable,
-    "6.1": str(TESTS.parent / "build/python-3.14/bin/python"),
-}
-"""The Python for each version of Django."""
 # The first label installs the app with the models.
 BACKEND_LABELS = ("cache.tests.DummyCacheTests.test_simple", "support.django_backend_suite")
 
@@ -75,35 +69,19 @@ def _killing_primaries(cluster: ProxiedCluster) -> Iterator[None]:
     print(f"killed {killer.result()} primaries during the tests")
 
 
-def _run_suite(python: str, suite: Path, labels: Iterable[str], variables: Mapping[str, str]) -> int:
+def _run_suite(suite: Path, labels: Iterable[str], variables: Mapping[str, str]) -> int:
     """Run tests with the Django of the source distribution, instead of the installed version."""
-    command = [python, str(suite / "tests/runtests.py"), "--settings", "support.django_cache_settings"]
+    command = [sys.executable, suite / "tests/runtests.py", "--settings", "support.django_cache_settings"]
     env = {**os.environ, **variables, "PYTHONPATH": f"{suite.absolute()}{os.pathsep}{TESTS}"}
     return subprocess.run([*command, "--parallel", "1", *labels], env=env, check=False).returncode
 
 
-def _run_versions(suites: Path) -> int:
-    """Test our backend with each source distribution in `suites`, with and without the accelerator."""
-    statuses = {}
-    with _server("backend") as addresses:
-        for version, python in INTERPRETERS.items():
-            for implementation, pure_python in (("accelerator", "0"), ("pure Python", "1")):
-                variables = {**addresses, "PYCLUSTER_PURE_PYTHON": pure_python}
-                status = _run_suite(python, suites / version, BACKEND_LABELS, variables)
-                statuses[f"Django {version}, {implementation}"] = status
-    for title, status in statuses.items():
-        print(f"{title}: {'FAILED' if status else 'passed'}")
-    return int(any(statuses.values()))
-
-
 def main(suite: str, name: str = "pycluster") -> int:
     """Run the tests of a Django source distribution and return the exit status."""
-    if name == "versions":
-        return _run_versions(Path(suite))
     backends = [*BACKENDS, "RedisCache"] if name == "proxy" else BACKENDS
     labels = BACKEND_LABELS if name == "backend" else [f"cache.tests.{backend}Tests" for backend in backends]
     with _server(name) as addresses:
-        return _run_suite(sys.executable, Path(suite), labels, addresses)
+        return _run_suite(Path(suite), labels, addresses)
 
 
 if __name__ == "__main__":

@@ -35,7 +35,7 @@ from pycluster.bench.runners.django.startup import measure_startup
 from pycluster.bench.servers import REPOSITORY_ROOT, server_kind
 
 # `scripts/bench django` installs both. The Valkey of the other benchmarks is built without TLS.
-PYTHON = str(REPOSITORY_ROOT / "build/python-3.14/bin/python")
+PYTHON = str(REPOSITORY_ROOT / "build/django-bench/bin/python")
 VALKEY = str(REPOSITORY_ROOT / "build/valkey/bin/valkey-server")
 _VERSIONS_PROGRAM = (
     "import platform; from importlib.metadata import version; "
