@@ -69,7 +69,7 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
 def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str]]) -> list[str]:
     """Commit the rules, by user, that `new_rules` computes from the current config. Return warnings."""
     from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+    from pycluster.supervisor.changes.cluster_wide_change import submit
 
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
@@ -79,7 +79,7 @@ def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str
         given = {USER_SETTING_PREFIX + name: rules for name, rules in users.items()}
         return ChangeSettings(since=common.version, given=given)
 
-    return change_cluster_settings(directory, build_change)
+    return [*submit(directory, build_change).warnings]
 
 
 def _deletions(path: Path, config: ClusterConfig, names: Sequence[str]) -> dict[str, str]:

@@ -118,7 +118,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
     from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.changes.checks.data_loss import predict_impact
     from pycluster.supervisor.changes.cluster_wide_change import (
-        change_cluster_settings,
+        submit,
         validate_cluster_settings,
     )
     from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
@@ -146,7 +146,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         after = config.with_cluster_wide_change(given, names)
         impact = predict_impact(directory, config, after, all_hosts=cluster_map)
         confirm_impact(impact.with_decompression(losses), assume_yes=assume_yes)
-    warnings = change_cluster_settings(directory, build_change)
+    warnings = submit(directory, build_change).warnings
     for name, value in given.items():
         was = f" (was {before[name] or 'none'})" if before.get(name, value) != value else ""
         click.echo(escape_line(f"set {name} to {value or 'none'} on all hosts{was}"))

@@ -1,9 +1,10 @@
 """Changes cluster-wide settings in two phases: every host validates the change, then it is committed."""
 
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import takewhile
+from typing import NamedTuple
 
 import attrs
 import trio
@@ -21,9 +22,7 @@ from pycluster.cluster.messages.settings import (
     ValidateSettings,
 )
 from pycluster.runtime.sockets.supervisor_request import NO_SUPERVISOR_ERROR
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
-from pycluster.supervisor.configuration.swaps import Swaps, to_change
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import (
@@ -62,74 +61,47 @@ class NotAppliedError(PartiallyAppliedError):
     """The change was committed, but the coordinator has not seen all nodes apply it."""
 
 
-def change_cluster_settings(
-    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
-) -> list[str]:
-    """Change the cluster-wide settings, and block until the nodes have applied them.
+class Submitted(NamedTuple):
+    """The result of `submit`.
 
-    `build_change` computes the change from the current settings. Returns a message for each host whose nodes
-    have not applied it yet.
+    Attributes:
+        since: The settings version before the commit, or None if the change was empty.
+        warnings: A message for each host whose nodes have not applied the change yet.
+    """
+
+    since: int | None
+    warnings: Sequence[str] = ()
+
+
+def submit(
+    directory: ClusterDirectory,
+    build_change: Callable[[ClusterSettings], ChangeSettings],
+    *,
+    checks_hosts: bool = True,
+) -> Submitted:
+    """Commit the change that `build_change` computes from the current settings, unless it is empty. Blocks.
+
+    After a concurrent change, `build_change` is called again. With `checks_hosts`, every host validates the
+    change first, and this waits for their nodes to apply it. Otherwise it waits only until this host has
+    stored the new map.
 
     Raises:
         InputError: a node cannot apply the change, or its host cannot validate it. Nothing was changed.
+        ConflictError: concurrent changes have prevailed in every attempt.
         SupervisorError: the cluster could not commit the change, or nodes rejected it after the commit.
     """
-
-    async def commit(cluster_map: ClusterMap, change: ChangeSettings) -> list[str]:
-        await validate_on_hosts(directory, cluster_map, change)
-        await _commit(directory, change)
-        return await confirm_applied(directory, cluster_map, change.since)
-
-    return _with_retries(directory, build_change, commit)
-
-
-def commit_swaps(directory: ClusterDirectory, config: ClusterConfig, swaps: Swaps) -> int | None:
-    """Commit all swaps or none, without validating them. Blocks until this host has stored the new map.
-
-    Returns the settings version before the commit, or None if the entries already have these values.
-
-    Raises:
-        ConflictError: another command has changed one of the entries.
-        SupervisorError: the cluster could not commit the change.
-    """
-    return commit_unvalidated(
-        directory, lambda common: to_change(config.with_cluster_wide_settings(common), swaps)
-    )
-
-
-def commit_unvalidated(
-    directory: ClusterDirectory, build_change: Callable[[ClusterSettings], ChangeSettings]
-) -> int | None:
-    """Like `commit_swaps`, for the change that `build_change` computes from the current settings."""
-
-    async def commit(_map: ClusterMap, change: ChangeSettings) -> int | None:
-        if not (change.given or change.taken_back):
-            return None
-        # The caller's wait for the hosts reports the nodes that lag.
-        with suppress(NotAppliedError):
-            await _commit(directory, change)
-        if await _wait_for_later_settings(directory, change.since) is None:
-            raise PartiallyAppliedError("the change was committed, but has not reached this host; repeat it")
-        return change.since
-
-    return _with_retries(directory, build_change, commit)
-
-
-def _with_retries[T](
-    directory: ClusterDirectory,
-    build_change: Callable[[ClusterSettings], ChangeSettings],
-    commit: Callable[[ClusterMap, ChangeSettings], Awaitable[T]],
-) -> T:
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         cluster_map = load_cluster_map(directory)
         change = build_change(cluster_map.settings)
+        if not (change.given or change.taken_back):
+            return Submitted(None)
         # A cluster-wide value replaces those that clients have set at ports.
         replaced = entries_for_settings((each.name for each in cluster_map.settings.entries), change.given)
         replaced = [name for name in replaced if name not in change.given]
         change = attrs.evolve(change, taken_back=tuple(dict.fromkeys((*change.taken_back, *replaced))))
         _check_utf8(change)
         try:
-            return trio.run(commit, cluster_map, change)
+            return trio.run(_submit_once, directory, cluster_map, change, checks_hosts)
         except ConflictError:
             if not attempts_left:
                 raise
@@ -137,13 +109,28 @@ def _with_retries[T](
     raise AssertionError("the last attempt returns or raises")
 
 
+async def _submit_once(
+    directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, checks_hosts: bool
+) -> Submitted:
+    if checks_hosts:
+        await validate_on_hosts(directory, cluster_map, change)
+        await _commit(directory, change)
+        return Submitted(change.since, await confirm_applied(directory, cluster_map, change.since))
+    # The caller's wait for the hosts reports the nodes that lag.
+    with suppress(NotAppliedError):
+        await _commit(directory, change)
+    if await _wait_for_later_settings(directory, change.since) is None:
+        raise PartiallyAppliedError("the change was committed, but has not reached this host; repeat it")
+    return Submitted(change.since)
+
+
 def validate_cluster_settings(
     directory: ClusterDirectory, cluster_map: ClusterMap, change: ChangeSettings, *, except_host: HostId = ""
 ) -> list[str]:
-    """Run the checks of `change_cluster_settings` on every host and raise its errors. Changes nothing.
+    """Run the checks of `submit` on every host and raise its errors. Changes nothing.
 
-    Returns the hosts' `SettingsReply.losses`, except those of `except_host`. `change_cluster_settings`
-    assumes that they are confirmed.
+    Returns the hosts' `SettingsReply.losses`, except those of `except_host`. `submit` assumes that they are
+    confirmed.
     """
     validations = trio.run(validate_on_hosts, directory, cluster_map, change, except_host)
     return [

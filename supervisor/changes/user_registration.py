@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from pycluster.cluster.map.cluster_settings import ClusterSettings
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.supervisor.changes.cluster_wide_change import commit_unvalidated
+from pycluster.supervisor.changes.cluster_wide_change import submit
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.local_users import registrations
 from pycluster.supervisor.directory.bus_state import load_persistent_state
@@ -28,4 +28,4 @@ def register_local_users(
         return ChangeSettings(since=common.version, given=given, taken_back=obsolete)
 
     if any(registrations(config.given, config.common, state.host_id, pending_users, has_hosts=has_hosts)):
-        commit_unvalidated(directory, build_change)
+        submit(directory, build_change, checks_hosts=False)

@@ -3,6 +3,7 @@
 import contextlib
 import logging
 from collections.abc import AsyncIterator
+from functools import partial
 from math import inf
 
 import attrs
@@ -10,7 +11,7 @@ import trio
 
 from pycluster.cluster.map.fact_names import FACT_PREFIX, START_MARK_PREFIX
 from pycluster.supervisor.changes.cluster_wide_change import (
-    commit_swaps,
+    submit,
     unapplied_problems,
     validate_on_hosts,
 )
@@ -107,12 +108,21 @@ class Committer:
                 self._idle.cancel()
 
     async def commit(self, swaps: Swaps) -> int | None:
-        """Run `commit_swaps`. The caller must have `paused` the loop."""
+        """Commit all swaps or none, without validating them. The caller must have `paused` the loop.
+
+        Returns the settings version before the commit, or None if the entries already have these values.
+        Raises `ConflictError` if another command has changed one of them, and otherwise `SupervisorError`.
+        """
         if not swaps:
             return None
-        since = await trio.to_thread.run_sync(
-            commit_swaps, self._tree.directory, self._tree.config, swaps, abandon_on_cancel=True
+        config = self._tree.config
+        commit = partial(
+            submit,
+            self._tree.directory,
+            lambda common: to_change(config.with_cluster_wide_settings(common), swaps),
+            checks_hosts=False,
         )
+        since, _warnings = await trio.to_thread.run_sync(commit, abandon_on_cancel=True)
         if since is not None:
             self._committed_version = since + 1
         return since

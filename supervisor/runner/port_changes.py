@@ -6,7 +6,6 @@ have applied the change.
 """
 
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -23,7 +22,7 @@ from pycluster.runtime.user_lines import (
 )
 from pycluster.supervisor.changes.cluster_wide_change import (
     PartiallyAppliedError,
-    change_cluster_settings,
+    submit,
     unapplied_problems,
 )
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -58,10 +57,6 @@ class _Outcome(NamedTuple):
     since: int
     names: Collection[str]
     changed_count: int
-
-
-class _AlreadyCommittedError(Exception):
-    """The cluster map already has the wanted entries."""
 
 
 class PortChanges:
@@ -125,12 +120,11 @@ class PortChanges:
             )
             if not changed_count:
                 since = min((config.common[name].version - 1 for name in entries), default=since)
-                raise _AlreadyCommittedError
+                return ChangeSettings(since=common.version)
             return ChangeSettings(since=common.version, given=wanted.entries, is_forced=wanted.is_forced)
 
         try:
-            with suppress(_AlreadyCommittedError):
-                change_cluster_settings(self._tree.directory, build_change)
+            submit(self._tree.directory, build_change)
         except PartiallyAppliedError:
             # If the change is committed, `confirm` reports the nodes that lack it.
             committed = load_cluster_map(self._tree.directory).settings.entries

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from support.command_line import CommandLine
 
 from pycluster.cluster.map.setting_changes import ChangeSettings
-from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+from pycluster.supervisor.changes.cluster_wide_change import submit
 
 
 def set_users(cli: CommandLine, rules: Mapping[str, str]) -> None:
     """Give users these normalized rules. Empty rules delete a user."""
     given = {f"user {name}": each for name, each in rules.items()}
-    change_cluster_settings(cli.directory, lambda common: ChangeSettings(since=common.version, given=given))
+    submit(cli.directory, lambda common: ChangeSettings(since=common.version, given=given))
 
 
 def application_rules(password: str, keys: str = "shop:*") -> str:

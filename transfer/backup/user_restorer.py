@@ -9,7 +9,7 @@ from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.changes.checks.user_limits import check_restored_users
-from pycluster.supervisor.changes.cluster_wide_change import change_cluster_settings
+from pycluster.supervisor.changes.cluster_wide_change import submit
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
@@ -67,9 +67,9 @@ class UserRestorer:
         """Create or replace the users."""
         if users and (directory := self._cluster_without_acl_file()):
             given = _entries(users)
-            for line in change_cluster_settings(
+            for line in submit(
                 directory, lambda common: ChangeSettings(since=common.version, given=given, is_restore=True)
-            ):
+            ).warnings:
                 self._report(line)
         elif users and not set_users(client, users):
             self._report(
