@@ -10,9 +10,12 @@ from pathlib import Path
 import attrs
 import trio
 
-from pycluster.cluster.controller.migration import OOM_PREFIX
 from pycluster.cluster.map.rebalancing import Transfer
-from pycluster.cluster.messages.failures import NO_COORDINATOR_FAILURES, classify_failure
+from pycluster.cluster.messages.failures import (
+    NO_COORDINATOR_FAILURES,
+    classify_failure,
+    is_target_out_of_memory,
+)
 from pycluster.cluster.messages.local import MessageError, decode, encode
 from pycluster.cluster.messages.requests import (
     CancelTransfer,
@@ -112,7 +115,9 @@ class _MigrationRequest:
             )
         outcomes = list(zip(self._transfers, self._states, strict=False))
         moved = sum(transfer.slot_count for transfer, state in outcomes if state.has_moved)
-        full = frozenset(transfer.target for transfer, state in outcomes if OOM_PREFIX in state.problem)
+        full = frozenset(
+            transfer.target for transfer, state in outcomes if is_target_out_of_memory(state.problem)
+        )
         total = sum(transfer.slot_count for transfer in self._transfers)
         problem = "" if self._is_cancelled else self._problem
         return MigrationResult(moved, total, problem, self._is_cancelled, full, not self._has_stale_states)

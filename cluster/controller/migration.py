@@ -20,6 +20,7 @@ from pycluster.cluster.map.slot_changes import (
     ResumeImportSource,
 )
 from pycluster.cluster.messages.backfills import Backfill
+from pycluster.cluster.messages.failures import is_target_out_of_memory, is_target_short_of_replicas
 from pycluster.cluster.messages.incarnations import ExportDirective, ExportReport
 from pycluster.cluster.slots import SlotRange, is_subset, normalize_ranges
 from pycluster.cluster.view import ShardId, SlotImport
@@ -45,8 +46,6 @@ RETRY_DELAY_MS = 1_000
 """The delay after a failure before the slots are sent again."""
 
 FAILURES_MAX = 5
-OOM_PREFIX = "OOM"
-"""The error prefix with which a target that is out of memory rejects a write. Retrying would not help."""
 
 STALL_TIMEOUT_MS = 60_000
 """The migration fails after this long without progress."""
@@ -164,7 +163,7 @@ class Migration:
             or (self.backfill is not None and self.backfill.is_stalled)
             or self._pauses >= WRITE_PAUSES_MAX
             or len(self._failed_imports) >= FAILURES_MAX
-            or OOM_PREFIX in self._last_problem
+            or is_target_out_of_memory(self._last_problem)
         )
         # An import of different slots is left over from an abandoned request, and is aborted too.
         if slot_import is not None and (
@@ -239,7 +238,8 @@ class Migration:
             self.last_progress_ms = now_ms
         self.report = report
         if report.problem:
-            self._last_problem = MIN_REPLICAS_ERROR if "NOREPLICAS" in report.problem else report.problem
+            lacks_replicas = is_target_short_of_replicas(report.problem)
+            self._last_problem = MIN_REPLICAS_ERROR if lacks_replicas else report.problem
             self._failed_imports.add(slot_import.import_id)
             return self._abort_import(slot_import, now_ms)
         if report.is_persisting:

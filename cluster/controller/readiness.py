@@ -10,7 +10,7 @@ from typing import Protocol
 from pycluster.cluster.controller.replication_health import NodeStates
 from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.backfills import Backfill, NodeBackfill
-from pycluster.cluster.messages.delays import STALL_ERROR
+from pycluster.cluster.messages.failures import is_disk_stall
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.messages.readiness import Obstacle, UnreadyReplica
 from pycluster.cluster.view import Health, NodeId
@@ -49,7 +49,7 @@ def is_disk_too_slow(replica: ReplicationState | None, primary: ReplicationState
     """
     if replica is None or primary is None or not replica.delays.is_disk_slow:
         return False
-    return primary.write_error == STALL_ERROR if primary.write_error else not primary.delays.is_disk_slow
+    return is_disk_stall(primary.write_error) if primary.write_error else not primary.delays.is_disk_slow
 
 
 def awaited_backfill(

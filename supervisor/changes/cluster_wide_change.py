@@ -11,8 +11,13 @@ import trio
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord
 from pycluster.cluster.map.cluster_settings import ClusterSettings
-from pycluster.cluster.map.setting_changes import SETTINGS_CONFLICT_ERROR, ChangeSettings
-from pycluster.cluster.messages.failures import NO_COORDINATOR_FAILURES, Failure, classify_failure
+from pycluster.cluster.map.setting_changes import ChangeSettings
+from pycluster.cluster.messages.failures import (
+    NO_COORDINATOR_FAILURES,
+    Failure,
+    classify_failure,
+    unknown_setting,
+)
 from pycluster.cluster.messages.requests import RequestDone
 from pycluster.cluster.messages.settings import (
     AwaitSettings,
@@ -21,7 +26,6 @@ from pycluster.cluster.messages.settings import (
     SettingsRequest,
     ValidateSettings,
 )
-from pycluster.runtime.sockets.supervisor_request import NO_SUPERVISOR_ERROR
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -49,8 +53,6 @@ _INTERRUPTIONS = (Failure.COORDINATOR_CHANGED, Failure.COORDINATOR_CLOSED, Failu
 
 FAILURE_GRACE_S = 3.0
 """How long a host's failure to apply a fact may be temporary: a port's shard is added after the commit."""
-_UNKNOWN_SETTING_PREFIX = "unknown option --"
-"""A wire constant: the start of a host's reply to a setting that its release lacks."""
 
 
 class PartiallyAppliedError(SupervisorError):
@@ -170,7 +172,8 @@ async def wait_for_hosts(
         first_failure_s = {host: waited_s for host in replies if replies[host].is_failure} | first_failure_s
         is_settled = all(
             (each.is_failure and waited_s - first_failure_s[host] >= FAILURE_GRACE_S)
-            or each.problem in ("", NO_SUPERVISOR_ERROR)
+            or not each.problem
+            or classify_failure(each.problem) is Failure.NO_SUPERVISOR
             for host, each in replies.items()
         )
         if is_settled or waited_s >= timeout_s:
@@ -211,7 +214,7 @@ async def _commit(directory: ClusterDirectory, change: ChangeSettings) -> None:
         )
     if failure is Failure.NOT_APPLIED:
         raise NotAppliedError(problem)
-    if problem == SETTINGS_CONFLICT_ERROR:
+    if failure is Failure.SETTINGS_CONFLICT:
         raise ConflictError("the settings")
     if problem:
         raise SupervisorError(problem)
@@ -236,7 +239,7 @@ async def _request_commit(directory: ClusterDirectory, change: ChangeSettings) -
     while classify_failure(problem) in _INTERRUPTIONS and trio.current_time() < deadline_s:
         await trio.sleep(ATTEMPT_INTERVAL_S)
         interruption, problem = problem, await send()
-    if not interruption or problem != SETTINGS_CONFLICT_ERROR:
+    if not interruption or classify_failure(problem) is not Failure.SETTINGS_CONFLICT:
         return problem
     # The conflicting version may be the commit of an interrupted attempt.
     if (settings := await _wait_for_later_settings(directory, change.since)) is None:
@@ -284,7 +287,7 @@ def validation_error(cluster_map: ClusterMap, validations: _Replies) -> Supervis
         is_failure = all(each.is_failure for each in refusals.values())
         text = "; ".join(_problem_lines(cluster_map, refusals))
         text = text if text.endswith("...") else text.removesuffix(".")
-        if all(each.problem == NO_SUPERVISOR_ERROR for each in refusals.values()):
+        if all(classify_failure(each.problem) is Failure.NO_SUPERVISOR for each in refusals.values()):
             return UnresponsiveHostsError(text)
         return (RefusedChangeError if is_failure else InvalidChangeError)(text)
     unresponsive = [
@@ -306,9 +309,8 @@ def validation_error(cluster_map: ClusterMap, validations: _Replies) -> Supervis
 
 def _decode_refusal(reply: SettingsReply) -> SettingsReply:
     """The requester has checked the settings' names, so a host that lacks one runs an older release."""
-    if not reply.problem.startswith(_UNKNOWN_SETTING_PREFIX):
+    if (name := unknown_setting(reply.problem)) is None:
         return reply
-    name = reply.problem.removeprefix(_UNKNOWN_SETTING_PREFIX).partition(";")[0]
     return attrs.evolve(
         reply, problem=f"runs an older version that does not support {name}; upgrade it first"
     )

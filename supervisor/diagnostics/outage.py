@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.cluster.messages.constants import RECOVERY_ADVICE_START
+from pycluster.cluster.messages.failures import cause_of_expired_lease
 from pycluster.runtime import clock
 from pycluster.runtime.polling import poll
 from pycluster.shared_state.lease_page import read_page
@@ -48,10 +48,11 @@ class Outage:
 
         A bus that is down cannot reach any host, so its last message would blame healthy hosts.
         """
-        cause, advice, _command = self.reason.partition(RECOVERY_ADVICE_START)
-        if advice and _is_bus_down(host):
+        if (cause := cause_of_expired_lease(self.reason)) is None:
+            return self
+        if _is_bus_down(host):
             return BUS_DOWN
-        if not advice or host.state is None or host.versions is None:
+        if host.state is None or host.versions is None:
             return self
         cluster_map, disconnected = host.state.committed_map, host.versions.problems
         if cluster_map.has_quorum(cluster_map.hosts_by_id.keys() - disconnected):

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from pycluster.cluster.messages.constants import FIREWALL_ADVICE
+from pycluster.cluster.messages.failures import without_firewall_advice
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.view import NodeRecord, Role
@@ -20,7 +20,7 @@ def check_replication(cluster: CheckContext) -> Iterator[Finding]:
         reported.update(node.shard_id for node in shard)
         is_broken = lacks_acks or _unreachable_nodes(cluster, shard)
         remedy = _replication_remedy(cluster, shard) if is_broken else _wait_remedy(cluster)
-        problem = f"cannot accept writes: waiting for {wait.waits_for.partition(FIREWALL_ADVICE)[0]}"
+        problem = f"cannot accept writes: waiting for {without_firewall_advice(wait.waits_for)}"
         ids = tuple(node.node_id for node in shard)
         affects = cluster.impact(*ids, operations="writes" if lacks_acks else "reads and writes")
         yield Finding("waits", _name(wait), problem, remedy, affects, symptom_of=ids)
