@@ -204,7 +204,7 @@ podDisruptionBudget:
 # `helm upgrade` fails if it would stop a ready pod while another pod is down. Set to true to upgrade anyway and risk an outage.
 allowUpgradeWithUnreadyPods: false
 
-# Confirms that the replicas of release 0.7.0 have had a full sync before the upgrade (docs/guides/upgrade-notes.md).
+# Confirms that the replicas of a release before 0.8.0 have had a full sync before the upgrade (docs/guides/upgrade-notes.md).
 replicasResynced: false
 
 rbac:

@@ -1,6 +1,5 @@
 """The chart's Jobs: their names, and that a backup is restored once."""
 
-import hashlib
 import os
 import shutil
 import signal
@@ -11,7 +10,6 @@ from typing import Any
 
 import pytest
 from support.chart import environment, job, render
-from support.kubernetes_api import existing
 from support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
@@ -147,30 +145,20 @@ def test_only_the_lost_data_is_restored(backups: Path, lost: str, restored: list
     assert restore(backups, uid="second") == (0, [])
 
 
-def test_upgrade_does_not_repeat_the_restore_of_an_earlier_chart(backups: Path) -> None:
+def test_backup_without_a_record_of_restores_needs_a_confirmation(backups: Path) -> None:
     (backups / "monday" / ".restores-are-recorded").unlink()
     assert restore(backups) == (1, [])
-    metadata = {"name": f"pycluster-restore-{hashlib.sha256(b'monday').hexdigest()[:8]}"}
-    earlier = {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "status": {"succeeded": 1}}
-    with existing([earlier], backups) as options:
-        assert restore(backups, *options) == (0, [])
-    assert restore(backups) == (0, [])
     assert restore(backups, "--set", "backup.restoreAttempt=1") == (0, ["server", "cluster"])
 
 
-@pytest.mark.parametrize(("version", "mask"), [("0.7.0", ""), ("0.8.0", "SIGTERM")])
-def test_sigterm_stays_blocked_only_for_releases_that_unblock_it(
-    tmp_path: Path, version: str, mask: str
-) -> None:
-    (package := tmp_path / f"pycluster-{version}.dist-info").mkdir()
-    (package / "METADATA").write_text(f"Name: pycluster\nVersion: {version}\n")
+def test_hook_and_follower_start_with_sigterm_blocked(tmp_path: Path) -> None:
     code = "import signal; print(*(each.name for each in signal.pthread_sigmask(signal.SIG_BLOCK, [])))"
     (program := tmp_path / "pycluster").write_text(f"#!/usr/bin/env python3\n{code}\n")
     program.chmod(0o755)
     follower = "follower.enabled=true,follower.existingSecret=shop,follower.tables={orders}"
     objects = render(*VALUES, "--set", follower)
     hook, path = job(objects, "scale-down"), f"{tmp_path}:{Path(sys.executable).parent}:{os.defpath}"
-    variables = {**environment(hook), "SCALED_REPLICAS": "4", "PATH": path, "PYTHONPATH": str(tmp_path)}
+    variables = {**environment(hook), "SCALED_REPLICAS": "4", "PATH": path}
     for found in (hook, objects["Deployment", "pycluster-follower"]):
         command = found["spec"]["template"]["spec"]["containers"][0]["command"]
-        assert subprocess.check_output(command, env=variables, cwd=tmp_path, text=True).strip() == mask
+        assert subprocess.check_output(command, env=variables, cwd=tmp_path, text=True).strip() == "SIGTERM"

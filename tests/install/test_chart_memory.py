@@ -38,18 +38,13 @@ def test_budget_of_a_cache_is_the_one_that_doctor_recommends(
     start: dict[str, Any], limit_mib: int, nodes: int
 ) -> None:
     assert (
-        start["budget_mib"](limit_mib, nodes, "0.7.0", evicts=True)
+        start["budget_mib"](limit_mib, nodes, evicts=True)
         == recommended_budget_bytes(limit_mib << 20, nodes) >> 20
     )
 
 
-def test_older_image_keeps_memory_for_two_copies(start: dict[str, Any]) -> None:
-    assert start["budget_mib"](1_024, 2, "0.5.0", evicts=True) == 415
-
-
-def test_upgrade_never_lowers_the_budget_of_nodes_that_cannot_evict(start: dict[str, Any]) -> None:
-    for limit_mib in range(128, 2_048, 32):
-        for nodes in range(2, 12):
-            versions = ("0.5.0", "0.6.0", "0.7.0")
-            budgets = [start["budget_mib"](limit_mib, nodes, each, evicts=False) for each in versions]
-            assert budgets == sorted(budgets)
+@pytest.mark.parametrize(("limit_mib", "nodes", "budget_mib"), [(192, 2, 41), (256, 2, 70), (512, 4, 252)])
+def test_small_pod_that_cannot_evict_keeps_its_released_budget(
+    start: dict[str, Any], limit_mib: int, nodes: int, budget_mib: int
+) -> None:
+    assert start["budget_mib"](limit_mib, nodes, evicts=False) == budget_mib

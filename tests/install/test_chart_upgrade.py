@@ -1,5 +1,7 @@
 """The checks that the Helm chart applies to the upgrade of a running release."""
 
+import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -7,6 +9,8 @@ from typing import Any
 import pytest
 from support.chart import CHART, helm
 from support.kubernetes_api import existing
+
+from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE
 
 pytestmark = pytest.mark.extended
 
@@ -28,19 +32,19 @@ def upgrade_error(
     pods: str = "ready ready ready",
     size: str = "8Gi",
     managers: Sequence[object] = (),
-    version: str = "0.8.0",
+    version: str = PREVIOUS_RELEASE,
+    replicas: int = 3,
 ) -> str:
     """Return the error of an upgrade with these options, or "" if it is accepted."""
     spec = {
-        "replicas": 3,
+        "replicas": replicas,
         "template": {"spec": {"volumes": []}},
         "volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": size}}}}],
     }
     labels = {"app.kubernetes.io/version": version}
     metadata = {"name": "pycluster", "namespace": "default", "labels": labels, "managedFields": managers}
-    objects: list[dict[str, Any]] = [
-        {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}
-    ]
+    statefulset = {"metadata": metadata, "spec": spec, "status": {"replicas": len(pods.split())}}
+    objects: list[dict[str, Any]] = [{"apiVersion": "apps/v1", "kind": "StatefulSet", **statefulset}]
     for ordinal, state in enumerate(pods.split()):
         if state != "missing":
             fields, is_ready = PODS[state]
@@ -68,9 +72,28 @@ def test_upgrade_that_replaces_the_unready_pods_first_is_accepted(tmp_path: Path
     assert upgrade_error(tmp_path, pods=pods) == ""
 
 
-def test_upgrade_from_0_7_is_refused_until_the_replicas_have_resynced(tmp_path: Path) -> None:
-    assert "full sync" in upgrade_error(tmp_path, version="0.7.0")
-    assert upgrade_error(tmp_path, "--set", "replicasResynced=true", version="0.7.0") == ""
+def test_upgrade_from_before_0_8_is_refused_until_the_replicas_have_resynced(tmp_path: Path) -> None:
+    assert "full sync" in upgrade_error(tmp_path, version="0.6.0", replicas=0, pods="")
+    resynced = ("--set", "replicasResynced=true")
+    assert "--replicas=0" in upgrade_error(tmp_path, *resynced, version="0.7.0")
+    assert upgrade_error(tmp_path, *resynced, version="0.7.0", replicas=0, pods="") == ""
+
+
+def test_upgrade_that_skips_a_release_is_refused_until_all_pods_have_exited(
+    tmp_path: Path,
+) -> None:
+    major, minor, _patch = map(int, PREVIOUS_RELEASE.split("."))
+    version, remedy = f"{major}.{minor - 1}.0", "scale statefulset pycluster --replicas=0"
+    assert remedy in upgrade_error(tmp_path, version=version)
+    assert remedy in upgrade_error(tmp_path, version=version, replicas=0, pods="terminating")
+    assert upgrade_error(tmp_path, version=version, replicas=0, pods="") == ""
+
+
+def test_scripts_need_no_newer_python_than_the_previous_image_has() -> None:
+    """The running pods execute the upgraded ConfigMap. `pyproject.toml` gives ruff their Python version."""
+    command = [sys.executable, "-m", "ruff", "check", "--no-cache", "--select", "F821,TC004", CHART / "files"]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout
 
 
 def test_upgrade_with_an_unready_pod_can_be_forced(tmp_path: Path) -> None:

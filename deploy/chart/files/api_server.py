@@ -27,7 +27,8 @@ def request(method: str, path: str, body: object = None) -> Any:
     account = Path(os.environ["SERVICE_ACCOUNT"])
     address = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
     try:
-        # Since Python 3.13, `create_default_context` rejects CA certificates that lack a key identifier.
+        # This verifies the chain, the validity period and the address. `create_default_context` would also
+        # reject a Kubernetes cluster's CA that lacks a key identifier, which its users cannot reissue.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(account / "ca.crt")
         headers = {

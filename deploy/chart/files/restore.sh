@@ -20,7 +20,6 @@ restore_all() {
     [ -z "${CLUSTER:-}" ] || restore cluster "$CLUSTER" "$CLUSTER_SLOTS" "$@"
 }
 
-[ -z "${RESTORED_BY_EARLIER_CHART:-}" ] || add_record all
 if is_recorded all; then
     echo "backup $RESTORE has been restored before; to restore it again, raise backup.restoreAttempt"
     exit

@@ -15,7 +15,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping
-from importlib import metadata
 from pathlib import Path
 
 from api_server import ApiError, request
@@ -30,8 +29,8 @@ CONNECT_TIMEOUT_S = 1.0
 POLL_INTERVAL_S = 0.5
 NODE_OVERHEAD_MIB, HOST_OVERHEAD_MIB = 20, 128
 """The memory outside `maxmemory` of each node, and of the pod's other processes and the shared pages."""
-OLD_NODE_OVERHEAD_MIB = 45
-"""The estimate on which the limits of releases before 0.6 are based."""
+SMALL_POD_NODE_OVERHEAD_MIB = 45
+"""The overhead of each node in the budget of a very small pod."""
 UNUSED_NODE_MIB, DATA_MIB_MIN = 20, 16
 """The `maxmemory` of an unused cluster node, and the smallest usable `maxmemory`."""
 
@@ -53,8 +52,7 @@ def main() -> None:
     args += config_options(config, has_cluster=cluster_file.exists())
     args += proxy_options(cluster_file)
     if zone := os.environ.get("ZONE") or node_zone(has_cluster=cluster_file.exists()):
-        # Unlike `--zone`, this name also works with the images of earlier releases.
-        args += ["--availability-zone", zone]
+        args += ["--zone", zone]
     if cluster_file.exists():
         nodes = json.loads(cluster_file.read_text())["nodes"]
         has_port = any(node.get("plain_port") == PLAIN_PORT for node in nodes)
@@ -70,15 +68,9 @@ def main() -> None:
             args += ["--join", f"{member}:{BUS_PORT}"]
         else:
             args += ["--nodes", str(shards), *([] if replicas else ["--replicas", "0"]), *plain_port]
-    # The exec removes the handler, so PID 1 would lose a SIGTERM. Earlier releases do not unblock it.
-    if release_of(metadata.version("pycluster")) >= (0, 8):
-        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    # The exec removes the handler, so PID 1 would lose a SIGTERM.
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     os.execvp(args[0], args)
-
-
-def release_of(version: str) -> tuple[int, ...]:
-    """Return the major and minor number of a version."""
-    return tuple(map(int, version.split(".")[:2]))
 
 
 def set_aside_if_removed(directory: Path) -> None:
@@ -174,7 +166,7 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     if not maxmemory:
         limit_mib = int(os.environ["MEMORY_MIB"])
         evicts = policy.startswith("allkeys-") and shards_policy.startswith("allkeys-")
-        available_mib = budget_mib(limit_mib, nodes, metadata.version("pycluster"), evicts=evicts)
+        available_mib = budget_mib(limit_mib, nodes, evicts=evicts)
         maxmemory_mib = (
             available_mib // nodes if cluster_enabled else available_mib - UNUSED_NODE_MIB * (nodes - 1)
         )
@@ -191,25 +183,21 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     return ["--maxmemory", shared_options[0], "--maxmemory-policy", shared_options[1]], port_option
 
 
-def budget_mib(limit_mib: int, nodes: int, version: str, *, evicts: bool) -> int:
-    """Return the sum of the nodes' `maxmemory` in a pod whose image has this version of pycluster.
+def budget_mib(limit_mib: int, nodes: int, *, evicts: bool) -> int:
+    """Return the sum of the nodes' `maxmemory`.
 
-    Nodes that cannot evict keep the budget of release 0.6, because they may already hold that much data.
+    Never lower the budget of nodes that cannot evict, because they may already hold that much data.
     """
-    release = release_of(version)
-    if evicts and release >= (0, 7):
+    if evicts:
         from pycluster.supervisor.configuration.memory import SHARE_BYTES_MIN, recommended_budget_bytes
 
         if (safe_bytes := recommended_budget_bytes(limit_mib << 20, nodes)) >= nodes * 2 * SHARE_BYTES_MIN:
             return safe_bytes >> 20
     # Reserve 10 % for buffers.
     usable_mib = 0.9 * limit_mib
-    # Before 0.6, a replica holds its old and its new data in memory during a full sync.
-    halved_mib = int((usable_mib - OLD_NODE_OVERHEAD_MIB * nodes) / 2)
-    if release < (0, 6):
-        return halved_mib
     overhead_mib = HOST_OVERHEAD_MIB + NODE_OVERHEAD_MIB * nodes
-    # An upgrade must not lower the limit of a very small pod.
+    # In a very small pod, that overhead would leave almost nothing for data.
+    halved_mib = int((usable_mib - SMALL_POD_NODE_OVERHEAD_MIB * nodes) / 2)
     return max(int(min(0.8 * limit_mib, usable_mib - overhead_mib)), halved_mib)
 
 

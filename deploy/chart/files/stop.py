@@ -3,7 +3,12 @@
 A pod that is deleted for good first drains its host. Kubernetes cannot cancel a deletion, so if the cluster
 still needs the host, the pod scales the StatefulSet back up and returns with its volume. Pods that are
 deleted together stop one at a time, from the highest ordinal down.
+
+`helm upgrade` replaces this file in the running pods, so it must work with the Python and the modules of the
+previous release's image.
 """
+
+from __future__ import annotations
 
 import os
 import subprocess

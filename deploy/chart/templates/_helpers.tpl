@@ -175,7 +175,4 @@ Secret instead of the ConfigMap. The patterns are broad on purpose: a harmless f
 {{- define "pycluster.entryPoint" -}}
 - env
 - --block-signal=TERM
-- python3
-- -c
-- | {{- .Files.Get "files/entry_point.py" | trim | nindent 2 }}
 {{- end }}

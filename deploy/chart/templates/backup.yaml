@@ -45,11 +45,6 @@ spec:
   {{- $isPartial := or $lost.slots $lost.port }}
   {{- $_ := set $env "SERVER_SLOTS" (ternary "0-16383" "" (or $lost.port (not $isPartial))) }}
   {{- $_ := set $env "CLUSTER_SLOTS" (ternary "0-16383" $lost.slots (not $isPartial)) }}
-  {{- /* Charts before 0.6.0 named the Job after the backup, and kept no other record of a restore. */}}
-  {{- $earlier := lookup "batch/v1" "Job" $.Release.Namespace (include "pycluster.jobName" (list $ "restore" .)) }}
-  {{- if and (not $attempt) (dig "status" "succeeded" 0 $earlier) }}
-    {{- $_ := set $env "RESTORED_BY_EARLIER_CHART" "yes" }}
-  {{- end }}
   {{- $job = dict "purpose" "restore" "script" ($.Files.Get "files/restore.sh") "env" $env }}
 {{- end }}
 {{- $pod := include "pycluster.backupPod" (dict "root" . "script" $job.script "claim" $claim "env" $job.env "needsJobUid" .Values.backup.restore) }}
