@@ -8,6 +8,7 @@ ensure_test_programs() {
     ensure_helm
     ensure_compose
     ensure_actionlint
+    ensure_redisvl
 }
 
 # For tests that compare with Redis 8.8. Set PYCLUSTER_REDIS_88 to use an existing installation.
@@ -33,6 +34,25 @@ ensure_compose() {
 # For the validation of the GitHub workflows.
 ensure_actionlint() {
     ensure_from_conda_forge actionlint actionlint actionlint
+}
+
+# The environment of tests/packages/search. redisvl does not install on Python 3.15.
+ensure_search_python() {
+    ensure_from_conda_forge search-packages python python=3.14 pip
+}
+
+# For tests/packages/test_redisvl.py. scripts/tools/search-packages adds the larger packages to the same environment.
+ensure_redisvl() {
+    local home="$root/build/search-packages" wanted
+    ensure_search_python
+    [[ -x "$home/bin/python" ]] || return 0
+    wanted="$(grep '^redisvl' "$root/tests/packages/search/requirements.txt")"
+    ! cmp --silent "$home/redisvl.txt" <<<"$wanted" || return 0
+    if timeout --kill-after=5 300 "$home/bin/python" -m pip install --requirement /dev/stdin <<<"$wanted" >"$home.log" 2>&1; then
+        echo "$wanted" >"$home/redisvl.txt"
+    else
+        echo "pycluster: the installation failed, see $home.log; tests that need redisvl are skipped" >&2
+    fi
 }
 
 # Installs packages into a directory under build/ unless the program is already there. On failure, tests that need it are skipped.

@@ -25,7 +25,9 @@ from pycluster.client.search import TextField, pack_vector
 cluster = Cluster()
 documents, products = cluster.json(), cluster.ft("products")
 """,
-    "semantic-caching.md": """from pycluster.client import Cluster
+    # redisvl is installed only in the environment of `scripts/tools/search-packages`.
+    "semantic-caching.md": """# pyright: reportMissingImports=false
+from pycluster.client import Cluster
 from pycluster.client.patterns import SemanticCache
 def embed(text: str) -> list[float]: return []
 cache = SemanticCache(Cluster(), "answers", embed, ttl=1)

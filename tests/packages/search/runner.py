@@ -28,6 +28,7 @@ SCENARIOS = (
 )
 UNSUPPORTED = {("proxy", "crawlee_storage")}
 """Crawlee's scripts access keys of several slots, and its names cannot contain a hash tag."""
+TESTS = Path(__file__).parents[2]
 TIMEOUT_S = 300
 OFFLINE_VARIABLES = {
     "MEM0_TELEMETRY": "False",
@@ -78,7 +79,7 @@ def _proxied_plain_port() -> Iterator[Server]:
 SERVERS = {"plain": _plain_port, "proxy": _proxy_port, "proxied-plain": _proxied_plain_port}
 
 
-def _run_scenario(python: str, name: str, server: Server) -> bool:
+def run_scenario(python: str, name: str, server: Server) -> bool:
     """Run a scenario on an empty server and return whether it passed. Print its output if it failed."""
     port, kill_primary = server
     with redis.Redis("127.0.0.1", port) as client:
@@ -89,7 +90,7 @@ def _run_scenario(python: str, name: str, server: Server) -> bool:
         # redis-om also connects to its default URL, whichever connection a model has.
         variables = {**os.environ, **OFFLINE_VARIABLES, "MEM0_DIR": folder, "REDIS_OM_URL": url}
         overrides = Path(python).parents[1] / "overrides" / name
-        variables["PYTHONPATH"] = os.pathsep.join([str(overrides), os.environ["PYTHONPATH"]])
+        variables["PYTHONPATH"] = os.pathsep.join([str(overrides), str(TESTS)])
         command = [python, "-m", "packages.search.scenario", name, url]
         pipe = subprocess.PIPE
         with subprocess.Popen(
@@ -127,7 +128,7 @@ def main(python: str, *selection: str) -> int:
                 if (server_name, name) in UNSUPPORTED:
                     print(f"not supported: {name} on the {server_name} port", flush=True)
                     continue
-                has_passed = _run_scenario(python, name, server)
+                has_passed = run_scenario(python, name, server)
                 print(f"{'passed' if has_passed else 'FAILED'}: {name} on the {server_name} port", flush=True)
                 failures += not has_passed
     return int(failures > 0)
