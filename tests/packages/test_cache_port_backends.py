@@ -125,7 +125,8 @@ def test_laravel(cache_port):
 
 
 def test_spring(cache_port, tmp_path):
-    skip_unless_succeeds("mvn", "--version", packages="default-jdk-headless maven")
+    if shutil.which("mvn") is None:
+        pytest.skip("requires Maven 3.10 and Java 25")
     classpath = tmp_path / "classpath"
     resolve = ["mvn", "--quiet", "dependency:build-classpath", f"-Dmdep.outputFile={classpath}"]
     subprocess.run(resolve, cwd=PROGRAMS, check=True)
