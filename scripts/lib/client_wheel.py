@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Final
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
-from wheel_parts import bill_of_materials
+from wheel_parts import EXTENSION_SUFFIX, bill_of_materials
 
-ACCELERATOR: Final = "pycluster/client/protocol/accelerator/_native.abi3.so"
+ACCELERATOR: Final = f"pycluster/client/protocol/accelerator/_native{EXTENSION_SUFFIX}"
 NOTICES: Final = "THIRD-PARTY-NOTICES.txt"
 
 

@@ -1,4 +1,6 @@
-"""Add a CycloneDX SBOM of the compiled-in libraries to a wheel, at the location that PEP 770 specifies.
+"""Complete a release wheel: rename its extension modules, and add an SBOM of the compiled-in libraries.
+
+The SBOM is in CycloneDX format, at the location that PEP 770 specifies.
 
 Usage: python wheel_parts.py WHEEL TARGET
 """
@@ -18,6 +20,10 @@ CRATES = {
     "crates/loadgen": ["--features", "python"],
 }
 """The crates in the wheel, with their cargo feature flags."""
+EXTENSION_SUFFIX = ".abi3.so"
+"""The suffix that Python loads on every platform. setuptools uses the build machine's suffix, such as
+`.abi3-x86_64-linux-gnu.so`, which Python ignores on a target with another processor or C library.
+"""
 
 
 def linked_libraries(crate: str, features: list[str], target: str) -> set[tuple[str, str, str]]:
@@ -64,12 +70,19 @@ def bill_of_materials(target: str, crates: Iterable[str] = CRATES) -> dict[str, 
     }
 
 
+def rename_extension_modules(folder: Path) -> None:
+    """Give every extension module in an unpacked wheel the `EXTENSION_SUFFIX`."""
+    for module in list(folder.rglob("*.so")):
+        module.rename(module.with_name(module.name.partition(".")[0] + EXTENSION_SUFFIX))
+
+
 def main(wheel: Path, target: str) -> None:
-    """Add the SBOM to the wheel."""
+    """Rewrite the wheel in place."""
     with tempfile.TemporaryDirectory() as folder:
         tool = [sys.executable, "-m", "wheel"]
         subprocess.run([*tool, "unpack", "--dest", folder, wheel], check=True)
         (content,) = Path(folder).iterdir()
+        rename_extension_modules(content)
         (info,) = content.glob("*.dist-info")
         (info / "sboms").mkdir()
         document = json.dumps(bill_of_materials(target), indent=1)

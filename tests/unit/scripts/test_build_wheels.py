@@ -3,6 +3,7 @@
 import runpy
 import subprocess
 from collections.abc import Callable
+from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,15 @@ def test_sbom_lists_libraries_compiled_into_wheel(monkeypatch: pytest.MonkeyPatc
     assert licences["rustls"] == "Apache-2.0 OR ISC OR MIT"
     assert licences["lua-src"] == "MIT"
     assert not {"cc", "syn", "pyo3-macros", "pycluster-engine"} & licences.keys()
+
+
+@pytest.mark.parametrize("built", ["_engine.abi3-x86_64-linux-gnu.so", "_engine.so"])
+def test_extension_module_loses_the_platform_of_the_build_machine(tmp_path: Path, built: str) -> None:
+    (folder := tmp_path / "pycluster" / "node").mkdir(parents=True)
+    (folder / built).touch()
+    runpy.run_path(str(CHECKOUT / "scripts/lib/wheel_parts.py"))["rename_extension_modules"](tmp_path)
+    assert [each.name for each in folder.iterdir()] == ["_engine.abi3.so"]
+    assert ".abi3.so" in EXTENSION_SUFFIXES
 
 
 def test_pgo_is_rejected_for_wheels_that_cannot_run_here() -> None:
