@@ -20,7 +20,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag names the package's version
         if: startsWith(github.ref, 'refs/tags/v')
         run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
@@ -28,8 +28,7 @@ jobs:
         shell: bash
         run: scripts/check-release --list | jq -Rnr '"names=\([inputs])"' >>"$GITHUB_OUTPUT"
 
-  # One job per stage, because GitHub stops a job after six hours. The jobs use the system's Python, which some tests run as
-  # another user.
+  # One job per stage, because GitHub stops a job after six hours.
   check:
     name: Check ${{ matrix.stage }}
     needs: stages
@@ -39,25 +38,24 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.stages.outputs.names) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The upgrade stage builds the previous release.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: ./.github/actions/rust
+      - uses: ./.github/actions/toolchains
       - name: Install the programs that the runner lacks
         run: |
           sudo apt-get update
-          grep -vxE 'chromium|default-jdk-headless|golang-go|maven|npm' scripts/lib/release-packages.txt |
+          grep -vx chromium scripts/lib/release-packages.txt |
             sudo xargs apt-get install --yes --no-install-recommends
       - name: Let other users read the checkout
         run: chmod o+x "$HOME"
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" scripts/check-release ${{ matrix.stage }}
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" scripts/check-release ${{ matrix.stage }}
         timeout-minutes: 340
       - if: ${{ !cancelled() }}
         run: sudo chown -R "$USER" build/release-check
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: check-${{ matrix.stage }}
@@ -77,13 +75,13 @@ jobs:
           - {name: untested-musllinux-x86_64, words: --musl x86_64}
           - {name: untested-musllinux-aarch64, words: --musl aarch64}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: ./.github/actions/rust
       - run: scripts/build-wheels ${{ matrix.words }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: dist/*
@@ -94,18 +92,18 @@ jobs:
     needs: build
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
-      - uses: actions/download-artifact@v4
+          python-version-file: .python-version
+      - uses: actions/download-artifact@v8
         with:
           pattern: "{wheel-x86_64,source-and-client}"
           path: dist
           merge-multiple: true
       - run: scripts/tools/try-install
       - run: scripts/build-image
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image-x86_64
           path: dist/pycluster-image.tar
@@ -117,13 +115,13 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
-      - uses: actions/download-artifact@v4
+          python-version-file: .python-version
+      - uses: actions/download-artifact@v8
         with:
           name: wheel-aarch64
           path: dist
@@ -150,7 +148,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: "{wheel-*,source-and-client}"
           path: dist

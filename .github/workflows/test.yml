@@ -1,4 +1,4 @@
-# Runs the gate, all parts of the complete suite, and the tests of other Python versions, as parallel jobs.
+# Runs the gate and all parts of the complete suite as parallel jobs.
 name: Tests
 
 on:
@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
@@ -37,7 +37,7 @@ jobs:
       matrix:
         part: [1, 2, 3, 4, 5, 6]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
@@ -45,25 +45,3 @@ jobs:
         with:
           name: part-${{ matrix.part }}
           options: --all --part ${{ matrix.part }}/${{ strategy.job-total }}
-
-  python:
-    name: Python (${{ matrix.python }})
-    runs-on: ubuntu-24.04
-    timeout-minutes: 40
-    strategy:
-      fail-fast: false
-      matrix:
-        python: [newest, free-threaded]
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      # Builds the extension modules, as for a release.
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: ./.github/actions/rust
-      - run: scripts/tools/try-python ${{ matrix.python }}
-        env:
-          PYCLUSTER_BUILD: quick

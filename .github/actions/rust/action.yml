@@ -1,9 +1,10 @@
 name: Install Rust
-description: Makes the version in scripts/rust-version the default toolchain.
+description: Makes the `rust-version` of Cargo.toml the default toolchain.
 runs:
   using: composite
   steps:
     - shell: bash
       run: |
-        rustup toolchain install "$(<scripts/rust-version)" --profile minimal --component clippy,rustfmt
-        rustup default "$(<scripts/rust-version)"
+        version="$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)"
+        rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
+        rustup default "$version"

@@ -13,19 +13,14 @@ inputs:
 runs:
   using: composite
   steps:
-    - uses: actions/setup-python@v5
-      with:
-        python-version: "3.11"
-    - uses: ./.github/actions/rust
-    # For Redis 8.8, PostgreSQL and Helm.
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: ./.github/actions/toolchains
     - if: inputs.upgrade == 'true'
       shell: bash
       run: scripts/tools/update-constraints --upgrade && git diff scripts/constraints.txt
     # Root can install the outside programs and create network namespaces. Otherwise their tests would be skipped.
     - shell: bash
-      run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ inputs.options }}
-    - uses: actions/upload-artifact@v4
+      run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" .ci/run ${{ inputs.options }}
+    - uses: actions/upload-artifact@v7
       if: ${{ !cancelled() }}
       with:
         name: junit-${{ inputs.name }}

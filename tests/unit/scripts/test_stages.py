@@ -171,13 +171,9 @@ def test_named_package_replaces_the_workspace(run: Run, stage: str) -> None:
     assert "--workspace" not in output
 
 
-def test_lints_are_errors_only_with_the_rust_version_of_ci(
-    checkout: Path, run: Run, program: Callable[..., Path]
-) -> None:
-    program("rustc", "echo rustc 1.999.0")
-    assert "-- --cap-lints=warn\n" in run("test", "--only", "clippy").stdout
-    program("rustc", f"echo rustc {(checkout / 'scripts/rust-version').read_text()}")
-    assert "-- --deny=warnings\n" in run("test", "--only", "clippy").stdout
+@pytest.mark.parametrize("stage", ["clippy", "fuzz-check"])
+def test_lints_are_errors(run: Run, stage: str) -> None:
+    assert "-- --deny=warnings\n" in run("test", "--only", stage).stdout
 
 
 def test_tools_include_nested_extras_but_not_the_project(checkout: Path) -> None:
