@@ -1,11 +1,19 @@
 """Declares the Rust extensions, and finds the packages in the folders that `pyproject.toml` maps."""
 
+import sys
+
+# Older Pythons must parse this file and get here, because pip runs it before it checks `requires-python`.
+if sys.version_info < (3, 15):  # noqa: UP036
+    sys.exit(
+        "pycluster: Python 3.15 or later is needed: install it, for example with `uv python install 3.15` "
+        "(https://docs.astral.sh/uv)"
+    )
+
 import os
 import platform
 import re
 import shutil
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 

@@ -29,8 +29,6 @@ SKIP_LINE: Final = re.compile(r"\s*([\w-]+: )?skipped\b", re.IGNORECASE)
 NOT_APPLICABLE: Final = (
     # The test of a refused upgrade applies only to an incompatible release.
     ": nodes of the old version can be upgraded online",
-    # This syntax exists only in Python 3.14 and later.
-    ": requires template strings",
 )
 """The only reasons for which a stage may skip a test and still pass."""
 

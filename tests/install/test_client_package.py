@@ -16,6 +16,7 @@ import pytest
 
 pytestmark = pytest.mark.extended
 
+ABI3_SUFFIX = f".abi3-{sysconfig.get_config_var('SOABI_PLATFORM')}.so"
 CHECKOUT = Path(__file__).resolve().parents[2]
 CLIENT = CHECKOUT / "deploy" / "client"
 PIP_TIMEOUT_S = 220
@@ -133,11 +134,11 @@ def test_pip_selects_the_native_wheel_and_falls_back_to_the_pure_wheel(
 ) -> None:
     monkeypatch.delenv("PYCLUSTER_PURE_PYTHON", raising=False)
     pure = Path(shutil.copy(str(wheel.filename), tmp_path))
-    version, tag = pure.name.split("-")[1], f"cp311-abi3-{sysconfig.get_platform().replace('-', '_')}"
+    version, tag = pure.name.split("-")[1], f"cp315-abi3-{sysconfig.get_platform().replace('-', '_')}"
     accelerator, notices = "client/protocol/accelerator/_native.abi3.so", "THIRD-PARTY-NOTICES.txt"
     full, info = tmp_path / f"pycluster-{version}-{tag}.whl", f"pycluster-{version}.dist-info"
     with zipfile.ZipFile(full, "w") as archive:
-        archive.write(CHECKOUT / accelerator, f"pycluster/{accelerator}")
+        archive.write(CHECKOUT / accelerator.replace(".abi3.so", ABI3_SUFFIX), f"pycluster/{accelerator}")
         archive.write(CHECKOUT / notices, f"{info}/licenses/{notices}")
         archive.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nRoot-Is-Purelib: false\nTag: {tag}\n")
     _run(sys.executable, "scripts/lib/client_wheel.py", pure, full, "x86_64-unknown-linux-gnu", cwd=CHECKOUT)

@@ -128,10 +128,11 @@ def repository(folder: Path, source: Path) -> str:
 
 def test_wheel_contains_only_the_packages(wheel: Path) -> None:
     names = zipfile.ZipFile(wheel).namelist()
+    suffix = f".abi3-{sysconfig.get_config_var('SOABI_PLATFORM')}.so"
     others = {
-        "pycluster/bench/_loadgen.abi3.so",
-        "pycluster/client/protocol/accelerator/_native.abi3.so",
-        "pycluster/node/_engine.abi3.so",
+        f"pycluster/bench/_loadgen{suffix}",
+        f"pycluster/client/protocol/accelerator/_native{suffix}",
+        f"pycluster/node/_engine{suffix}",
         "pycluster/node/pycluster-relay",
         "pycluster/supervisor/metrics/console/page.html",
     }
@@ -148,7 +149,7 @@ def test_wheel_carries_the_licence_notices(wheel: Path) -> None:
 
 
 def test_a_wheel_runs_a_cluster_with_the_latest_python(wheel: Path, tmp_path: Path) -> None:
-    assert "-cp311-abi3-linux_" in wheel.name
+    assert "-cp315-abi3-linux_" in wheel.name
     python, version = _latest_python()
     options = (
         "--target",
