@@ -21,9 +21,9 @@ def cache_cluster() -> Iterator[LocalCluster]:
 @pytest.mark.parametrize("page", ["guides/semantic-caching.md", "reference/client-search.md"])
 def test_examples_of_a_page_run_in_order(page: str, cache_cluster: LocalCluster) -> None:
     cluster = cache_cluster
-    source = "".join(
-        re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs" / page).read_text(), re.M | re.S)
-    )
+    examples = re.findall(r"^```python\n(.*?)^```", (CHECKOUT / "docs" / page).read_text(), re.M | re.S)
+    # tests/packages/test_redisvl.py runs redisvl's example, which needs another Python.
+    source = "".join(example for example in examples if not example.startswith("from redisvl"))
     source = source.replace("7000", str(cluster.address[1])).replace(":6380", f":{cluster.cache_address[1]}")
     names = {"check": check}
     exec(
