@@ -103,6 +103,15 @@ class PrefixedField(models.TextField):
         return f"prefix:{value}"
 
 
+class LowercaseField(models.TextField):
+    def get_placeholder_sql(self, value, compiler, connection):
+        return "lower(%s)", (value,)
+
+
+class Label(Base):
+    text = LowercaseField()
+
+
 class Review(Base):
     place = models.ForeignKey(Place, models.DO_NOTHING, to_field="code", related_name="+")
     cafe = models.ForeignKey(Cafe, models.DO_NOTHING, related_name="+")
@@ -350,6 +359,8 @@ def test_lookups_are_translated_to_columns_and_database_values():
     assert db.rows(Order, pk__in=range(2)).selections[0].conditions[0].value == [0, 1]
     with pytest.raises(ValueError, match="not a single value"):
         selected(Order, item=models.F("id"))
+    with pytest.raises(ValueError, match="does not compare"):
+        selected(Label, text="A")
 
 
 @pytest.mark.parametrize(

@@ -71,7 +71,7 @@ def _killing_primaries(cluster: ProxiedCluster) -> Iterator[None]:
 
 def _run_suite(suite: Path, labels: Iterable[str], variables: Mapping[str, str]) -> int:
     """Run tests with the Django of the source distribution, instead of the installed version."""
-    command = [sys.executable, suite / "tests/runtests.py", "--settings", "support.django_cache_settings"]
+    command = [sys.executable, f"{suite}/tests/runtests.py", "--settings", "support.django_cache_settings"]
     env = {**os.environ, **variables, "PYTHONPATH": f"{suite.absolute()}{os.pathsep}{TESTS}"}
     return subprocess.run([*command, "--parallel", "1", *labels], env=env, check=False).returncode
 

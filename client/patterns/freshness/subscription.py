@@ -82,7 +82,7 @@ class DatabaseKeys:
 
     @property
     def primary(self) -> str:
-        """Holds a stamp and the followed server's ``SERVER_IDENTITY_SQL``. Version 0.5.0 does not set it."""
+        """Holds a stamp and the followed server's ``SERVER_IDENTITY_SQL``."""
         return f"cdc:{{{self.name}}}:primary"
 
     @property
@@ -178,7 +178,7 @@ class Subscription:
             "source": self.source,
             "timeline": self.timeline,
             "partitions": self.partitions,
-            # Version 0.5.0 rejects new fields. It tests this field only for truth, so its type can change.
+            # Readers encode the record again and compare the bytes, so a stored number must stay a number.
             "replicas": self.replicas if any(self.replicas) else len(self.replicas),
             "dbname": self.dbname,
             "tables": sorted(tables, key=lambda table: str(table[0])),

@@ -183,8 +183,8 @@ def test_async_client_works_in_a_child_that_was_forked_inside_an_event_loop(fork
 
     def run_new_loop():
         # A fork from C runs no handler of asyncio, whose stale state would keep any new task from starting.
-        if (loop := asyncio._get_running_loop()) is not None:
-            asyncio._leave_task(loop, asyncio.current_task())
+        if (loop := asyncio._get_running_loop()) and (task := asyncio.current_task()):
+            asyncio._leave_task(loop, task)
             asyncio._set_running_loop(None)
         asyncio.run(work())
 

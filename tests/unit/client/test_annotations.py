@@ -27,7 +27,7 @@ def public_items() -> Iterator[Any]:
 
 
 def test_annotations_of_the_public_api_can_be_evaluated() -> None:
-    signatures = []
+    signatures: list[inspect.Signature] = []
     for item in filter(callable, public_items()):
         for base in getattr(item, "__mro__", [item]):
             if base.__module__.startswith("pycluster."):

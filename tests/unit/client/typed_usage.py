@@ -34,7 +34,7 @@ def blocking(plain: Cluster[bytes]) -> None:
     assert_type(text.zscore(name="z", value="m"), float | None)
     assert_type(text.blpop("l", timeout=1), tuple[str, str] | None)
     plain.set("k", None)  # type: ignore[call-overload]
-    plain.get("k", "more")  # type: ignore[call-overload]
+    plain.get("k", "more")  # type: ignore[call-arg]
     Cluster(timeout="soon")  # type: ignore[call-overload]
 
 

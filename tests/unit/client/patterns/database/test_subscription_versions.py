@@ -1,4 +1,4 @@
-"""Clients and followers of version 0.5.0 share a subscription with later ones."""
+"""A stored subscription keeps its encoding, because clients encode it again and compare the bytes."""
 
 import json
 
