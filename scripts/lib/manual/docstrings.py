@@ -71,7 +71,7 @@ class Renderer:
 
     def methods(self, owner: griffe.Class, prefix: str) -> Iterator[str]:
         """Yield the blocks that describe the methods of a class in a stub."""
-        functions = {**owner.functions, **{name: each[-1] for name, each in owner.overloads.items() if each}}
+        functions = {**owner.functions, **{name: each[0] for name, each in owner.overloads.items() if each}}
         for name, function in sorted(functions.items()):
             yield from self._member(prefix + name, function)
 
