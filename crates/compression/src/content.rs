@@ -24,7 +24,7 @@ pub fn select_content(samples: &[&[u8]]) -> Vec<u8> {
     let (mut selected, mut free_bytes) = (Vec::new(), DICTIONARY_BYTES_MAX);
     let mut known = vec![0u64; SET_WORDS];
     for sample in in_order_of_preference(samples) {
-        let probes = sample.chunks_exact(GRAM_BYTES).map(bit_of);
+        let probes = sample.as_chunks::<GRAM_BYTES>().0.iter().map(|gram| bit_of(gram));
         let new_count = probes.filter(|(word, mask)| known[*word] & mask == 0).count();
         if new_count * NEW_GRAM_DIVISOR < sample.len() / GRAM_BYTES {
             continue;

@@ -42,7 +42,7 @@ impl OutputLimits {
         if !fields.len().is_multiple_of(4) {
             return Err("Wrong number of arguments in buffer limit configuration.".into());
         }
-        for class in fields.chunks_exact(4) {
+        for class in fields.as_chunks::<4>().0 {
             let limit = match class[0].to_ascii_lowercase().as_str() {
                 "normal" => &mut self.normal,
                 "slave" | "replica" => &mut self.replica,

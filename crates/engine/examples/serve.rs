@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let cluster = args.iter().any(|arg| arg == "--cluster");
     args.retain(|arg| arg != "--cluster");
     let port: u16 = args.first().ok_or("usage: serve PORT [--cluster] [NAME VALUE ...]")?.parse()?;
-    let settings = args[1..].chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str()));
+    let settings = args[1..].as_chunks().0.iter().map(|[name, value]| (name.as_str(), value.as_str()));
     let identity = Identity { node_id: "0".repeat(40), run_id: "1".repeat(40), cluster };
     let mut engine = Engine::new(identity, settings)?;
     if engine.config_get("appendonly").iter().any(|(_, value)| value == b"yes") {

@@ -6,9 +6,8 @@ use sha1::{Digest, Sha1};
 pub fn sha1_hex(text: &[u8]) -> [u8; 40] {
     const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut hex = [0; 40];
-    for (pair, byte) in hex.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
-        pair[1] = HEX_DIGITS[usize::from(byte & 15)];
+    for (pair, byte) in hex.as_chunks_mut().0.iter_mut().zip(Sha1::digest(text)) {
+        *pair = [HEX_DIGITS[usize::from(byte >> 4)], HEX_DIGITS[usize::from(byte & 15)]];
     }
     hex
 }

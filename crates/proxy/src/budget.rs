@@ -79,7 +79,7 @@ impl Claim {
 
     fn within(account: &'static AtomicU64, descriptors: u64, total_max: u64) -> Option<Self> {
         let add = |total: u64| Some(total + descriptors).filter(|total| *total <= total_max);
-        account.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        account.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Self { account, descriptors })
     }
 }

@@ -221,8 +221,8 @@ const fn make_crc16_tables() -> [[u16; 256]; 8] {
 /// tenth of the time of a GET with 50-byte keys.
 fn crc16(bytes: &[u8]) -> u16 {
     let mut crc = 0u16;
-    let mut chunks = bytes.chunks_exact(8);
-    for chunk in &mut chunks {
+    let (chunks, remainder) = bytes.as_chunks::<8>();
+    for chunk in chunks {
         crc = CRC16_TABLES[7][usize::from(chunk[0] ^ (crc >> 8) as u8)]
             ^ CRC16_TABLES[6][usize::from(chunk[1] ^ crc as u8)]
             ^ CRC16_TABLES[5][usize::from(chunk[2])]
@@ -232,7 +232,7 @@ fn crc16(bytes: &[u8]) -> u16 {
             ^ CRC16_TABLES[1][usize::from(chunk[6])]
             ^ CRC16_TABLES[0][usize::from(chunk[7])];
     }
-    for &byte in chunks.remainder() {
+    for &byte in remainder {
         crc = (crc << 8) ^ CRC16_TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
     }
     crc

@@ -103,13 +103,9 @@ pub fn seeded_rng() -> Rng {
 
 /// Returns seeds for keyed hashing from the operating system's generator.
 pub fn random_seeds() -> [u64; 4] {
-    let mut bytes = [0u8; 32];
-    random_bytes(&mut bytes);
-    let mut seeds = [0u64; 4];
-    for (seed, chunk) in seeds.iter_mut().zip(bytes.chunks_exact(8)) {
-        *seed = u64::from_le_bytes(chunk.try_into().expect("chunks of eight bytes"));
-    }
-    seeds
+    let mut seeds = [[0; 8]; 4];
+    random_bytes(seeds.as_flattened_mut());
+    seeds.map(u64::from_le_bytes)
 }
 
 /// Fills `bytes` with cryptographically secure random bytes.

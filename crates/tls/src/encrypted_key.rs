@@ -195,7 +195,7 @@ fn pkcs12_derive(pass: &[u8], salt: &[u8], rounds: u32, purpose: u8, length: usi
         derived.extend_from_slice(&hash);
         // Treat each block as a big-endian integer, and add two values: one, and the hash repeated to fill
         // the block's length.
-        for block in input.chunks_exact_mut(BLOCK_BYTES) {
+        for block in input.as_chunks_mut::<BLOCK_BYTES>().0 {
             let mut carry = 1;
             for (index, byte) in block.iter_mut().enumerate().rev() {
                 carry += u16::from(*byte) + u16::from(hash[index % hash.len()]);

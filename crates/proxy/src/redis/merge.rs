@@ -145,7 +145,7 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
 fn write_settings(reply: &[u8], port: u16, out: &mut Reply) {
     let fields: Vec<_> = elements(reply).collect();
     out.map(fields.len() / 2);
-    for field in fields.chunks_exact(2) {
+    for field in fields.as_chunks::<2>().0 {
         out.raw(field[0]);
         if string(field[0]).is_some_and(|name| name.eq_ignore_ascii_case(b"port")) {
             out.bulk(port.to_string().as_bytes());

@@ -171,7 +171,7 @@ fn push_hello(client: &mut Client, backend: &mut Backend, args: Args<'_>) -> Res
 fn write_hello_reply(out: &mut Reply, reply: &[u8], id: u64) {
     let fields: Vec<_> = elements(reply).collect();
     out.map(fields.len() / 2);
-    for field in fields.chunks_exact(2) {
+    for field in fields.as_chunks::<2>().0 {
         out.raw(field[0]);
         match string(field[0]) {
             Some(b"id") => out.integer(id as i64),

@@ -27,8 +27,8 @@ impl PasswordHash {
         if digits.len() != 2 * HASH_BYTES {
             return Err(RuleError::InvalidHash);
         }
-        for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
-            let (high, low) = value(pair[0]).zip(value(pair[1])).ok_or(RuleError::InvalidHash)?;
+        for (byte, &[high, low]) in hash.iter_mut().zip(digits.as_chunks().0) {
+            let (high, low) = value(high).zip(value(low)).ok_or(RuleError::InvalidHash)?;
             *byte = (high << 4 | low) as u8;
         }
         Ok(Self(hash))

@@ -34,7 +34,7 @@ pub(crate) fn encode_released_entries(name: &[u8], group: &Group) -> Vec<u8> {
 pub(crate) fn encode_producer_settings(producers: &Producers) -> Vec<u8> {
     let Retention { duration_s, ids_max } = producers.retention;
     let numbers = [duration_s, ids_max as u64, producers.added, producers.duplicates];
-    [b'm'].into_iter().chain(numbers.into_iter().flat_map(u64::to_le_bytes)).collect()
+    std::iter::once(b'm').chain(numbers.into_iter().flat_map(u64::to_le_bytes)).collect()
 }
 
 /// A producer entry: its stream ID and its producer.

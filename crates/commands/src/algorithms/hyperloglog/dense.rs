@@ -17,7 +17,7 @@ fn group_to_u32(group: &[u8]) -> u32 {
     u32::from_le_bytes([group[0], group[1], group[2], 0])
 }
 
-fn unpack_group(group: &[u8]) -> [u8; REGISTERS_PER_GROUP] {
+fn unpack_group(group: &[u8; 3]) -> [u8; REGISTERS_PER_GROUP] {
     let word = group_to_u32(group);
     [0, 6, 12, 18].map(|shift| (word >> shift) as u8 & VALUE_MAX)
 }
@@ -41,7 +41,7 @@ pub(super) fn histogram(registers: &[u8]) -> Histogram {
     // Adjacent registers often have the same value. Separate histograms avoid a data dependency between their
     // increments.
     let mut counts: [Histogram; REGISTERS_PER_GROUP] = [[0; VALUE_COUNT]; REGISTERS_PER_GROUP];
-    for group in registers.chunks_exact(3) {
+    for group in registers.as_chunks().0 {
         for (count, value) in counts.iter_mut().zip(unpack_group(group)) {
             count[usize::from(value)] += 1;
         }
@@ -51,7 +51,8 @@ pub(super) fn histogram(registers: &[u8]) -> Histogram {
 
 /// Merges dense `registers` into `target`, taking the maximum of each register.
 pub(super) fn merge_into(target: &mut Registers, registers: &[u8]) {
-    for (target, group) in target.chunks_exact_mut(REGISTERS_PER_GROUP).zip(registers.chunks_exact(3)) {
+    let (targets, _) = target.as_chunks_mut::<REGISTERS_PER_GROUP>();
+    for (target, group) in targets.iter_mut().zip(registers.as_chunks().0) {
         for (target, value) in target.iter_mut().zip(unpack_group(group)) {
             *target = value.max(*target);
         }
@@ -61,7 +62,7 @@ pub(super) fn merge_into(target: &mut Registers, registers: &[u8]) {
 /// Packs registers into the dense encoding.
 pub(super) fn pack(registers: &Registers) -> Vec<u8> {
     let mut packed = Vec::with_capacity(PACKED_BYTES);
-    for group in registers.chunks_exact(REGISTERS_PER_GROUP) {
+    for group in registers.as_chunks::<REGISTERS_PER_GROUP>().0 {
         let word = group.iter().rev().fold(0u32, |word, value| word << 6 | u32::from(*value));
         packed.extend_from_slice(&word.to_le_bytes()[..3]);
     }

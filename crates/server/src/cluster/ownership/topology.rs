@@ -64,7 +64,7 @@ impl Topology {
             return Err(format!("slot_owners must have {} bytes, not {}", 2 * SLOT_COUNT, slot_owners.len()));
         }
         let owners: Vec<u16> =
-            slot_owners.chunks_exact(2).map(|pair| u16::from_le_bytes([pair[0], pair[1]])).collect();
+            slot_owners.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
         if endpoints.len() >= usize::from(OWNER_OPEN_SLOT) {
             return Err("too many endpoints".to_owned());
         }

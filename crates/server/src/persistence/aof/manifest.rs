@@ -98,9 +98,9 @@ impl Manifest {
             return Err(INVALID_FORMAT_ERROR);
         }
         let (mut name, mut seq, mut kind) = (None, None, None);
-        for pair in tokens.chunks_exact(2) {
-            let value = String::from_utf8(pair[1].clone()).map_err(|_| INVALID_FORMAT_ERROR)?;
-            match pair[0].to_ascii_lowercase().as_slice() {
+        for [field, value] in tokens.as_chunks().0 {
+            let value = String::from_utf8(value.clone()).map_err(|_| INVALID_FORMAT_ERROR)?;
+            match field.to_ascii_lowercase().as_slice() {
                 b"file" if value.contains('/') => return Err("File can't be a path, just a filename"),
                 b"file" => name = Some(value),
                 b"seq" => seq = value.parse().ok().filter(|seq| *seq > 0),
