@@ -12,11 +12,14 @@ REGION_KB = 32 << 10
 
 
 def advised_kb(pid: int) -> int:
-    """Return the total size of a process's mappings that are marked `MADV_HUGEPAGE`."""
+    """Return the total size of a process's regions for keys that are marked `MADV_HUGEPAGE`.
+
+    Python marks the arenas for its own objects too. Unlike a region, they are far smaller than 32 MiB.
+    """
     mappings = re.findall(
         r"^Size: +(\d+) kB.*?^VmFlags:(.*?)$", Path(f"/proc/{pid}/smaps").read_text(), re.M | re.S
     )
-    return sum(int(size) for size, flags in mappings if "hg" in flags.split())
+    return sum(int(size) for size, flags in mappings if "hg" in flags.split() and int(size) >= REGION_KB)
 
 
 def add_a_region_of_keys(client: redis.Redis, prefix: str) -> None:
@@ -33,9 +36,8 @@ def test_only_memory_allocated_while_enabled_uses_huge_pages() -> None:
         running_server("--port", str(port), "--save", "", "--huge-pages", "no") as node,
         redis.Redis(port=port) as client,
     ):
-        initial_kb = advised_kb(node.pid)
         add_a_region_of_keys(client, "small")
-        assert advised_kb(node.pid) == initial_kb
+        assert advised_kb(node.pid) == 0
         client.config_set("huge-pages", "yes")
         add_a_region_of_keys(client, "huge")
-        assert advised_kb(node.pid) >= initial_kb + REGION_KB
+        assert advised_kb(node.pid) >= REGION_KB
