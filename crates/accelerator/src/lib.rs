@@ -12,7 +12,6 @@
 #![cfg(feature = "python")]
 #![deny(unsafe_code)]
 
-mod callbacks;
 mod chunks;
 mod commands;
 mod encoding;
@@ -28,9 +27,9 @@ mod transport;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use pyo3::call::PyCallArgs;
 use pyo3::exceptions::PyImportError;
 use pyo3::prelude::*;
-use pyo3::types::{PyString, PyTuple};
 
 /// Initializes the module, at most once per process.
 ///
@@ -91,13 +90,11 @@ fn or_pure<'py>(
     py: Python<'py>,
     result: Result<impl IntoPyObject<'py>, Stop>,
     name: &str,
-    args: impl IntoPyObject<'py, Output = Bound<'py, PyTuple>>,
+    args: impl PyCallArgs<'py>,
 ) -> PyResult<Object<'py>> {
     match result {
         Ok(value) => pyo3::IntoPyObjectExt::into_bound_py_any(value, py),
-        Err(Stop::Unsupported) => {
-            callbacks::call_python(py.import(PURE)?.as_any(), &PyString::new(py, name), args)
-        }
+        Err(Stop::Unsupported) => py.import(PURE)?.call_method1(name, args),
         Err(Stop::Raised(error)) => Err(error),
     }
 }

@@ -9,7 +9,6 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyString, PyTuple};
 
 use crate::Object;
-use crate::callbacks::call_python;
 use crate::encoding::{new_bytes, reserve};
 use crate::parsing::take_reply;
 use crate::sockets::{is_readable, os_error, receive_into, send_some};
@@ -50,7 +49,7 @@ impl<'py> Lease<'py> {
         };
         let connection = entry.getattr(intern!(py, "connection"))?;
         if connection.is_none() {
-            return call_python(&pool, intern!(py, "release"), ([entry],)).map(|_| None);
+            return pool.call_method1(intern!(py, "release"), ([entry],)).map(|_| None);
         }
         if let Ok(raw_io) = connection.getattr(intern!(py, "raw_io"))?.cast_exact::<PyTuple>() {
             let (descriptor, has_data, tls): (_, Object<'py>, _) = raw_io.extract()?;
@@ -72,7 +71,7 @@ fn return_entry(pool: &Object<'_>, waiters: &Object<'_>, entry: &Object<'_>) -> 
     let py = pool.py();
     pool.getattr(intern!(py, "return_entry"))?.call1((entry,))?;
     if waiters.is_truthy()? || pool.getattr(intern!(py, "closed"))?.is_truthy()? {
-        call_python(pool, intern!(py, "notify_returned"), ())?;
+        pool.call_method0(intern!(py, "notify_returned"))?;
     }
     Ok(())
 }
@@ -160,7 +159,7 @@ impl<'a, 'py> RoundTrip<'a, 'py> {
     /// Calls a method of the TLS socket. Stores an `OSError` and returns `None` for it.
     fn call_tls(&mut self, method: &Bound<'py, PyString>, data: &[u8]) -> PyResult<Option<Object<'py>>> {
         let (py, Some(tls)) = (method.py(), &self.lease.tls) else { return Ok(None) };
-        match call_python(tls, method, (new_bytes(py, data)?,)) {
+        match tls.call_method1(method, (new_bytes(py, data)?,)) {
             Err(error) if error.is_instance_of::<PyOSError>(py) => {
                 self.tls_error = Some(error.into_value(py).into_bound(py).into_any());
                 Ok(None)

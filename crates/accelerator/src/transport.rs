@@ -9,7 +9,6 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
 use pyo3::{PyTraverseError, PyVisit, intern};
 
-use crate::callbacks::call_python;
 use crate::chunks::{Command, commands_of};
 use crate::commands::{COMMAND_BYTES, encode_command};
 use crate::requests::RequestFields;
@@ -64,7 +63,7 @@ impl Transport {
             Ok(reply) => Ok(reply),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                call_python(self.twin.bind(py), intern!(py, "send"), (request, payload, now_ms, budget))
+                self.twin.bind(py).call_method1(intern!(py, "send"), (request, payload, now_ms, budget))
             }
         }
     }
@@ -80,7 +79,7 @@ impl Transport {
             Ok(failed) => Ok(failed),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                call_python(self.twin.bind(py), intern!(py, "send_all"), (fan_out, now_ms, budget))
+                self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, budget))
             }
         }
     }
@@ -94,13 +93,13 @@ impl Transport {
         let (py, mut session) = (requests.py(), None);
         let result = self.try_send_chunk(requests, &mut session, now_ms, budget);
         if let Some(session) = session {
-            call_python(self.tokens.bind(py), intern!(py, "release"), (session,))?;
+            self.tokens.bind(py).call_method1(intern!(py, "release"), (session,))?;
         }
         match result {
             Ok(outcome) => Ok(outcome),
             Err(Stop::Raised(error)) => Err(error),
             Err(Stop::Unsupported) => {
-                call_python(self.twin.bind(py), intern!(py, "send_chunk"), (requests, now_ms, budget))
+                self.twin.bind(py).call_method1(intern!(py, "send_chunk"), (requests, now_ms, budget))
             }
         }
     }
@@ -137,11 +136,10 @@ impl Transport {
             reply => reply,
         };
         let progress = trip.progress(PyList::new(py, reply)?)?;
-        Ok(call_python(
-            self.twin.bind(py),
-            intern!(py, "resume"),
-            (request, payload, progress, now_ms, budget),
-        )?)
+        Ok(self
+            .twin
+            .bind(py)
+            .call_method1(intern!(py, "resume"), (request, payload, progress, now_ms, budget))?)
     }
 
     fn try_send_all<'py>(
@@ -154,7 +152,7 @@ impl Transport {
         self.check_ready(py)?;
         let commands = fan_out.getattr(intern!(py, "commands"))?;
         let groups = if self.reads_from_replicas {
-            call_python(self.router.bind(py), intern!(py, "group_by_node"), (fan_out,))?
+            self.router.bind(py).call_method1(intern!(py, "group_by_node"), (fan_out,))?
         } else {
             commands.call_method1(intern!(py, "group_by_primary"), (self.table(py)?,))?
         };
@@ -170,7 +168,7 @@ impl Transport {
         let (replies, binary) =
             (fan_out.getattr(intern!(py, "replies"))?, fan_out.getattr(intern!(py, "binary"))?);
         let resume = |started| {
-            call_python(self.twin.bind(py), intern!(py, "send_all"), (fan_out, now_ms, budget, started))
+            self.twin.bind(py).call_method1(intern!(py, "send_all"), (fan_out, now_ms, budget, started))
         };
         let failed =
             self.exchange(&shares, replies.cast()?, now_ms, |position| binary.contains(position), resume)?;
@@ -190,14 +188,14 @@ impl Transport {
         let source = self.tokens.bind(py);
         let commands = commands_of(requests, source.getattr(intern!(py, "covers_overwrites"))?.is_truthy()?)?;
         if commands.iter().any(|command| command.needs_token) {
-            let acquired = call_python(source, intern!(py, "acquire"), (commands.len(),))?;
+            let acquired = source.call_method1(intern!(py, "acquire"), (commands.len(),))?;
             *session = (!acquired.is_none()).then_some(acquired);
         }
         let shares = self.encode_by_primary(py, &commands, session.as_ref())?;
         let replies = PyList::new(py, commands.iter().map(|_| py.None()))?;
         let resume = |started| {
             let args = (requests, session.take(), &replies, started, now_ms, budget);
-            call_python(self.twin.bind(py), intern!(py, "resume_chunk"), args)
+            self.twin.bind(py).call_method1(intern!(py, "resume_chunk"), args)
         };
         let outcome =
             self.exchange(&shares, &replies, now_ms, |position| Ok(commands[position].binary), resume)?;
@@ -292,7 +290,7 @@ impl Transport {
     fn address_of<'py>(&self, request: &Object<'py>, key: Option<Object<'py>>) -> Result<Object<'py>, Stop> {
         let py = request.py();
         let Some(key) = key.filter(|_| !self.reads_from_replicas) else {
-            return Ok(call_python(self.router.bind(py), intern!(py, "address_for_request"), (request,))?);
+            return Ok(self.router.bind(py).call_method1(intern!(py, "address_for_request"), (request,))?);
         };
         primary_of(&self.table(py)?, &key)
     }
