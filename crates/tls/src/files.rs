@@ -9,15 +9,13 @@ use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::{Decode, Reader, SliceReader};
 
 use super::encrypted_key::{DecryptError, decrypt_pkcs8, decrypt_with_header};
-use super::pem;
+use super::pem::{self, INVALID_PEM_ERROR, UTF16_ERROR};
 
 /// The PEM labels that OpenSSL has used for certificates.
 const CERTIFICATE_LABELS: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
 const ENCRYPTED_KEY_LABEL: &str = "ENCRYPTED PRIVATE KEY";
 const PRIVATE_KEY_LABELS: [&str; 4] =
     [ENCRYPTED_KEY_LABEL, "PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
-
-const INVALID_PEM_ERROR: &str = "the file is not valid PEM";
 
 /// Reads all certificates in a file, in order.
 ///
@@ -26,17 +24,18 @@ const INVALID_PEM_ERROR: &str = "the file is not valid PEM";
 pub(crate) fn read_certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |reason: &str| format!("Failed to load certificate: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
-    match parse_certificates(&bytes) {
-        Some(certificates) if certificates.is_empty() => Err(failed("the file contains no certificate")),
-        Some(certificates) => Ok(certificates),
-        None => Err(failed(INVALID_PEM_ERROR)),
+    match parse_certificates(&bytes).map_err(failed)? {
+        certificates if certificates.is_empty() => Err(failed("the file contains no certificate")),
+        certificates => Ok(certificates),
     }
 }
 
-fn parse_certificates(file: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
+fn parse_certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     let blocks = pem::parse_blocks(file)?;
     let certificates = blocks.iter().filter(|block| CERTIFICATE_LABELS.contains(&block.label.as_str()));
-    certificates.map(|block| Some(first_der_element(block.decode()?)?.into())).collect()
+    certificates
+        .map(|block| block.decode().and_then(first_der_element).map(Into::into).ok_or(INVALID_PEM_ERROR))
+        .collect()
 }
 
 /// Returns the first DER element, which drops the trust settings that OpenSSL appends to a trusted
@@ -60,7 +59,7 @@ pub(crate) fn read_key(
 ) -> Result<PrivateKeyDer<'static>, String> {
     let failed = |reason: &str| format!("Failed to load private key: {path}: {reason}");
     let bytes = fs::read(path).map_err(|error| failed(&error_message(&error)))?;
-    let blocks = pem::parse_blocks(&bytes).ok_or_else(|| failed(INVALID_PEM_ERROR))?;
+    let blocks = pem::parse_blocks(&bytes).map_err(failed)?;
     let block = blocks.iter().find(|block| PRIVATE_KEY_LABELS.contains(&block.label.as_str()));
     let block = block.ok_or_else(|| failed("the file contains no private key"))?;
     let mut key = block.decode().ok_or_else(|| failed(INVALID_PEM_ERROR))?;
@@ -114,9 +113,13 @@ pub(crate) fn read_ca_certificates(
 }
 
 /// Returns whether `path` is a file that contains a certificate. CA directories also contain other files.
+///
+/// A PEM file in UTF-16 counts, so that loading reports it and no authority is silently omitted.
 fn has_certificate(path: &Path) -> bool {
     path.is_file()
-        && fs::read(path).is_ok_and(|bytes| parse_certificates(&bytes).is_some_and(|found| !found.is_empty()))
+        && fs::read(path).is_ok_and(|bytes| {
+            parse_certificates(&bytes).map_or_else(|reason| reason == UTF16_ERROR, |found| !found.is_empty())
+        })
 }
 
 fn read_ca_file(path: &str) -> Result<Vec<CertificateDer<'static>>, String> {

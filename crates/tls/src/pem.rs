@@ -5,6 +5,11 @@ use base64ct::{Base64, Encoding};
 const BEGIN_PREFIX: &str = "-----BEGIN ";
 const END_PREFIX: &str = "-----END ";
 const BOUNDARY_SUFFIX: &str = "-----";
+/// Occurs in every BEGIN line in UTF-16, in both byte orders.
+const UTF16_BEGIN: &[u8] = b"-\0B\0E\0G\0I\0N\0";
+
+pub(crate) const INVALID_PEM_ERROR: &str = "the file is not valid PEM";
+pub(crate) const UTF16_ERROR: &str = "the file is encoded as UTF-16; save it as UTF-8";
 
 /// A PEM block.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -28,11 +33,18 @@ impl Block {
     }
 }
 
-/// Parses the blocks in a file, ignoring any text between them. Returns `None` if a block is unterminated.
+/// Parses the blocks in a file, ignoring any text between them.
 ///
 /// All line endings are accepted. Byte-order marks are ignored, even in the middle of concatenated files.
-pub(crate) fn parse_blocks(file: &[u8]) -> Option<Vec<Block>> {
-    let text = decode_text(file).replace('\u{feff}', "\n");
+///
+/// # Errors
+/// Returns the reason if a block is unterminated or in UTF-16.
+pub(crate) fn parse_blocks(file: &[u8]) -> Result<Vec<Block>, &'static str> {
+    // Such a block would otherwise be skipped as text, for example after a UTF-8 block of a concatenated file.
+    if file.windows(UTF16_BEGIN.len()).any(|bytes| bytes == UTF16_BEGIN) {
+        return Err(UTF16_ERROR);
+    }
+    let text = String::from_utf8_lossy(file).replace('\u{feff}', "\n");
     let (mut blocks, mut open) = (Vec::new(), None::<Block>);
     for line in text.split(['\n', '\r']).map(str::trim) {
         let label =
@@ -40,29 +52,16 @@ pub(crate) fn parse_blocks(file: &[u8]) -> Option<Vec<Block>> {
         match (&mut open, label(BEGIN_PREFIX), label(END_PREFIX)) {
             (None, Some(label), _) => open = Some(Block { label: label.to_owned(), ..Block::default() }),
             (None, None, _) => {}
-            (Some(_), Some(_), _) => return None,
+            (Some(_), Some(_), _) => return Err(INVALID_PEM_ERROR),
             (Some(block), None, Some(label)) if label == block.label => blocks.extend(open.take()),
-            (Some(_), None, Some(_)) => return None,
+            (Some(_), None, Some(_)) => return Err(INVALID_PEM_ERROR),
             (Some(block), None, None) => match line.split_once(':') {
                 Some((name, text)) => block.headers.push((name.to_owned(), text.trim().to_owned())),
                 None => block.base64.push_str(line),
             },
         }
     }
-    open.is_none().then_some(blocks)
-}
-
-/// Decodes a file as UTF-8, or as UTF-16 (which some shells write) if it has that byte-order mark.
-fn decode_text(file: &[u8]) -> String {
-    let decode = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = file.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match file {
-        [0xFF, 0xFE, ..] => decode(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] => decode(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(file).into_owned(),
-    }
+    open.is_none().then_some(blocks).ok_or(INVALID_PEM_ERROR)
 }
 
 #[cfg(test)]
@@ -80,7 +79,6 @@ mod tests {
     #[test]
     fn parsing_ignores_byte_order_marks_and_line_ending_style() {
         let expected = [("A".to_owned(), b"ABCDEF".to_vec()), ("B KEY".to_owned(), b"A".to_vec())];
-        let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
         let marked = format!("\u{feff}{SAMPLE_PEM}").replace("-----END A-----\n", "-----END A-----\u{feff}");
         for file in [
             SAMPLE_PEM.as_bytes().to_vec(),
@@ -88,11 +86,21 @@ mod tests {
             SAMPLE_PEM.replace('\n', "\r").into_bytes(),
             SAMPLE_PEM.replace('\n', " \n  ").into_bytes(),
             marked.into_bytes(),
-            wide(&format!("\u{feff}{SAMPLE_PEM}")),
         ] {
             assert_eq!(decoded_blocks(&file), expected, "{file:?}");
         }
         assert_eq!(parse_blocks(SAMPLE_PEM.as_bytes()).unwrap()[1].header("Proc-Type"), Some("4,ENCRYPTED"));
+    }
+
+    #[test]
+    fn utf16_is_rejected_even_after_valid_blocks() {
+        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            for start in ["", &format!("{SAMPLE_PEM}\n")] {
+                let mut file = start.as_bytes().to_vec();
+                file.extend(format!("\u{feff}{SAMPLE_PEM}").encode_utf16().flat_map(to_bytes));
+                assert_eq!(parse_blocks(&file), Err(UTF16_ERROR));
+            }
+        }
     }
 
     #[test]
@@ -103,9 +111,9 @@ mod tests {
             &SAMPLE_PEM.replace("END A", "END B"),
             &SAMPLE_PEM.replace("-----END A-----\n", ""),
         ] {
-            assert_eq!(parse_blocks(file.as_bytes()), None, "{file}");
+            assert_eq!(parse_blocks(file.as_bytes()), Err(INVALID_PEM_ERROR), "{file}");
         }
-        assert_eq!(parse_blocks(b"# -----BEGIN A-----\n# QUJD\n# -----END A-----\n"), Some(Vec::new()));
+        assert_eq!(parse_blocks(b"# -----BEGIN A-----\n# QUJD\n# -----END A-----\n"), Ok(Vec::new()));
         assert_eq!(parse_blocks(b"-----BEGIN A-----\nQ\n-----END A-----").unwrap()[0].decode(), None);
     }
 }
