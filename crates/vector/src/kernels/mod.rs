@@ -3,17 +3,29 @@
 //! The SIMD kernels need unsafe code, because the compiler may neither reorder a floating-point sum nor use
 //! instructions beyond the target's baseline.
 
-#[cfg(target_arch = "x86_64")]
-mod avx2;
-#[cfg(target_arch = "x86_64")]
-mod avx512;
-#[cfg(all(target_arch = "aarch64", target_endian = "little"))]
-mod neon;
 pub(crate) mod scalar;
-#[cfg(any(target_arch = "x86_64", all(target_arch = "aarch64", target_endian = "little")))]
-mod simd;
 
 use crate::ElementType;
+
+/// The kernels of one instruction set, if this CPU supports it.
+type InstructionSet = fn(ElementType) -> Option<Kernels>;
+
+cfg_select! {
+    target_arch = "x86_64" => {
+        mod avx2;
+        mod avx512;
+        mod simd;
+        const INSTRUCTION_SETS: &[InstructionSet] = &[avx512::kernels, avx2::kernels];
+    }
+    all(target_arch = "aarch64", target_endian = "little") => {
+        mod neon;
+        mod simd;
+        const INSTRUCTION_SETS: &[InstructionSet] = &[neon::kernels];
+    }
+    _ => {
+        const INSTRUCTION_SETS: &[InstructionSet] = &[];
+    }
+}
 
 const CACHE_LINE_BYTES: usize = 64;
 /// The hardware prefetcher takes over in longer rows.
@@ -39,15 +51,7 @@ impl Kernels {
 
     /// All SIMD kernels that this CPU supports, the fastest first.
     pub(crate) fn supported(element_type: ElementType) -> impl Iterator<Item = Self> {
-        let instruction_sets: &[fn(ElementType) -> Option<Self>] = &[
-            #[cfg(target_arch = "x86_64")]
-            avx512::kernels,
-            #[cfg(target_arch = "x86_64")]
-            avx2::kernels,
-            #[cfg(all(target_arch = "aarch64", target_endian = "little"))]
-            neon::kernels,
-        ];
-        instruction_sets.iter().filter_map(move |kernels| kernels(element_type))
+        INSTRUCTION_SETS.iter().filter_map(move |kernels| kernels(element_type))
     }
 
     #[inline]

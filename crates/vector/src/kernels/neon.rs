@@ -12,7 +12,9 @@ pub(super) fn kernels(element_type: ElementType) -> Option<Kernels> {
     }
     // All loads are of bytes, because the blobs are not aligned for their elements.
     Some(match element_type {
-        ElementType::Float16 => simd_kernels!("neon", Float16, floats, 8, |at| widen_float16(vld1_u8(at))),
+        ElementType::Float16 => {
+            simd_kernels!("neon", Float16, floats, 8, |at| vcvt_f32_f16(vreinterpret_f16_u8(vld1_u8(at))))
+        }
         ElementType::BFloat16 => simd_kernels!("neon", BFloat16, floats, 8, |at| {
             vreinterpretq_f32_u32(vshll_n_u16::<16>(vreinterpret_u16_u8(vld1_u8(at))))
         }),
@@ -29,46 +31,36 @@ pub(super) fn kernels(element_type: ElementType) -> Option<Kernels> {
     })
 }
 
-/// Convert four finite `FLOAT16` values. The intrinsic for this is not stable in Rust 1.89.
-#[inline]
-#[target_feature(enable = "neon")]
-fn widen_float16(bytes: uint8x8_t) -> float32x4_t {
-    // Move the sign, exponent and mantissa to their positions in an `f32`, and then correct the exponent's bias.
-    let shifted = vreinterpretq_u32_s32(vshll_n_s16::<13>(vreinterpret_s16_u8(bytes)));
-    let two_to_the_112 = f32::from_bits((127 + 112) << 23);
-    vmulq_n_f32(vreinterpretq_f32_u32(vandq_u32(shifted, vdupq_n_u32(0x8fff_ffff))), two_to_the_112)
-}
-
 mod floats {
     use std::arch::aarch64::*;
-    pub use std::arch::aarch64::{vaddq_f32 as add, vaddvq_f32 as total, vsubq_f32 as sub};
+    pub(super) use std::arch::aarch64::{vaddq_f32 as add, vaddvq_f32 as total, vsubq_f32 as sub};
 
     #[inline]
     #[target_feature(enable = "neon")]
-    pub fn zero() -> float32x4_t {
+    pub(super) fn zero() -> float32x4_t {
         vdupq_n_f32(0.0)
     }
 
     #[inline]
     #[target_feature(enable = "neon")]
-    pub fn mul_add(x: float32x4_t, y: float32x4_t, sum: float32x4_t) -> float32x4_t {
+    pub(super) fn mul_add(x: float32x4_t, y: float32x4_t, sum: float32x4_t) -> float32x4_t {
         vfmaq_f32(sum, x, y)
     }
 }
 
 mod doubles {
     use std::arch::aarch64::*;
-    pub use std::arch::aarch64::{vaddq_f64 as add, vaddvq_f64 as total, vsubq_f64 as sub};
+    pub(super) use std::arch::aarch64::{vaddq_f64 as add, vaddvq_f64 as total, vsubq_f64 as sub};
 
     #[inline]
     #[target_feature(enable = "neon")]
-    pub fn zero() -> float64x2_t {
+    pub(super) fn zero() -> float64x2_t {
         vdupq_n_f64(0.0)
     }
 
     #[inline]
     #[target_feature(enable = "neon")]
-    pub fn mul_add(x: float64x2_t, y: float64x2_t, sum: float64x2_t) -> float64x2_t {
+    pub(super) fn mul_add(x: float64x2_t, y: float64x2_t, sum: float64x2_t) -> float64x2_t {
         vfmaq_f64(sum, x, y)
     }
 }
@@ -76,17 +68,17 @@ mod doubles {
 /// 16-bit elements and 32-bit sums.
 mod integers {
     use std::arch::aarch64::*;
-    pub use std::arch::aarch64::{vaddq_s32 as add, vaddvq_s32 as total, vsubq_s16 as sub};
+    pub(super) use std::arch::aarch64::{vaddq_s32 as add, vaddvq_s32 as total, vsubq_s16 as sub};
 
     #[inline]
     #[target_feature(enable = "neon")]
-    pub fn zero() -> int32x4_t {
+    pub(super) fn zero() -> int32x4_t {
         vdupq_n_s32(0)
     }
 
     #[inline]
     #[target_feature(enable = "neon")]
-    pub fn mul_add(x: int16x8_t, y: int16x8_t, sum: int32x4_t) -> int32x4_t {
+    pub(super) fn mul_add(x: int16x8_t, y: int16x8_t, sum: int32x4_t) -> int32x4_t {
         vmlal_high_s16(vmlal_s16(sum, vget_low_s16(x), vget_low_s16(y)), x, y)
     }
 }
