@@ -65,3 +65,46 @@ impl Language {
 pub(crate) fn is_stem(term: &[u8]) -> bool {
     term.first() == Some(&STEM_MARKER)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_stem(language: &str, word: &str, stem: &str) {
+        let term = Language::parse(language.as_bytes()).unwrap().stem_term(word.as_bytes());
+        assert_eq!(str::from_utf8(&term[1..]), Ok(stem), "{word} in {language}");
+    }
+
+    /// Each node builds its own indexes, so a changed stem would make results depend on the node's release.
+    #[test]
+    fn stems_are_stable_across_releases() {
+        let samples: [_; LANGUAGES.len()] = [
+            ("english", "arrangement", "arrang"),
+            ("arabic", "والمعلمون", "والمعلم"),
+            ("danish", "undersøgelserne", "undersøg"),
+            ("dutch", "mogelijkheden", "mogelijk"),
+            ("finnish", "aiheeseensa", "aihees"),
+            ("french", "arméniennes", "arménien"),
+            ("german", "häusern", "haus"),
+            ("greek", "ανθρώπους", "ανθρωπ"),
+            ("hungarian", "házakban", "ház"),
+            ("italian", "accogliendo", "accogl"),
+            ("norwegian", "asymmetrien", "asymmetri"),
+            ("portuguese", "alimentaram", "aliment"),
+            ("romanian", "amintirilor", "amintir"),
+            ("russian", "бесконечною", "бесконечн"),
+            ("spanish", "afinaciones", "afin"),
+            ("swedish", "flickorna", "flick"),
+            ("tamil", "மரங்கள்", "மரங்"),
+            ("turkish", "kitapları", "kitap"),
+        ];
+        for (language, word, stem) in samples {
+            assert_stem(language, word, stem);
+        }
+    }
+
+    #[test]
+    fn greek_word_that_loses_several_suffixes_is_stemmed() {
+        assert_stem("greek", "αντίθετε", "αντιθετ");
+    }
+}
