@@ -343,3 +343,24 @@ encode_as!(
         _ => None,
     }
 );
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A proxy receives its clients from the previous release, which may use another version of Borsh.
+    #[test]
+    fn encoding_of_numbers_lists_and_options_is_stable() {
+        let scripts = vec![(b"a".to_vec(), Some(3)), (Vec::new(), None)];
+        let encoded = borsh::to_vec(&PortRecord { last_client_id: 0x0102, scripts }).unwrap();
+        let fields: [&[u8]; 6] = [
+            b"\x02\x01\0\0\0\0\0\0",
+            b"\x02\0\0\0",
+            b"\x01\0\0\0a",
+            b"\x01\x03\0\0\0\0\0\0\0",
+            b"\0\0\0\0",
+            b"\0",
+        ];
+        assert_eq!((VERSION, encoded), (1, fields.concat()));
+    }
+}
