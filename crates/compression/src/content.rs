@@ -24,7 +24,7 @@ pub fn select_content(samples: &[&[u8]]) -> Vec<u8> {
     let (mut selected, mut free_bytes) = (Vec::new(), DICTIONARY_BYTES_MAX);
     let mut known = vec![0u64; SET_WORDS];
     for sample in in_order_of_preference(samples) {
-        let probes = sample.as_chunks::<GRAM_BYTES>().0.iter().map(|gram| bit_of(gram));
+        let probes = sample.as_chunks().0.iter().map(bit_of);
         let new_count = probes.filter(|(word, mask)| known[*word] & mask == 0).count();
         if new_count * NEW_GRAM_DIVISOR < sample.len() / GRAM_BYTES {
             continue;
@@ -34,7 +34,7 @@ pub fn select_content(samples: &[&[u8]]) -> Vec<u8> {
         if free_bytes == 0 {
             break;
         }
-        sample.windows(GRAM_BYTES).map(bit_of).for_each(|(word, mask)| known[word] |= mask);
+        sample.array_windows().map(bit_of).for_each(|(word, mask)| known[word] |= mask);
     }
     // Frequent kinds of values tend to be selected first, and the index favours the end of a dictionary.
     selected.reverse();
@@ -58,17 +58,17 @@ fn in_order_of_preference<'a>(samples: &[&'a [u8]]) -> Vec<&'a [u8]> {
 
 /// Returns a sample's MinHash. The more grams two samples share, the more likely it is the same.
 fn signature_of(sample: &[u8]) -> u64 {
-    sample.windows(GRAM_BYTES).take(SIGNATURE_BYTES).map(hash_of).min().unwrap_or_default()
+    sample.array_windows().take(SIGNATURE_BYTES).map(hash_of).min().unwrap_or_default()
 }
 
 /// Returns the word and the mask of a gram's bit in the set.
-fn bit_of(gram: &[u8]) -> (usize, u64) {
+fn bit_of(gram: &[u8; GRAM_BYTES]) -> (usize, u64) {
     let bit = hash_of(gram) >> (u64::BITS - SET_BITS);
     ((bit / 64) as usize, 1 << (bit % 64))
 }
 
-fn hash_of(gram: &[u8]) -> u64 {
-    u64::from_le_bytes(gram.try_into().expect("a gram has eight bytes")).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+fn hash_of(gram: &[u8; GRAM_BYTES]) -> u64 {
+    u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 #[cfg(test)]

@@ -63,8 +63,7 @@ impl Topology {
         if slot_owners.len() != 2 * usize::from(SLOT_COUNT) {
             return Err(format!("slot_owners must have {} bytes, not {}", 2 * SLOT_COUNT, slot_owners.len()));
         }
-        let owners: Vec<u16> =
-            slot_owners.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
+        let owners: Vec<u16> = slot_owners.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
         if endpoints.len() >= usize::from(OWNER_OPEN_SLOT) {
             return Err("too many endpoints".to_owned());
         }
