@@ -27,7 +27,6 @@
 //!   reply. If there is no record, no later write has run, and the read runs again.
 //! - If the node cannot record a reply, or rejects a request, it answers that request as usual and *interrupts* the
 //!   segment: the remaining requests get [`SKIPPED_REPLY`].
-//! - A node of release 0.8.0 rejects the command with a syntax error, and closes the link. It does replay the records.
 //!
 //! A *dedicated link* represents one client of a Redis port, and a *tracking link* receives the invalidations for
 //! one client of a cache port. On these links, each request has exactly one reply:

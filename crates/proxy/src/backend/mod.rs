@@ -70,8 +70,6 @@ pub(crate) struct Backend {
     pub(crate) link_being_written: Key,
     /// The links on which the segment that is being sent has begun (`client/segment.rs`).
     pub(crate) links_in_segment: Vec<Key>,
-    /// The ID of a node whose release has no segments. No segment is sent while it is in the routes.
-    pub(crate) node_without_segments: Option<u64>,
     pub(crate) pools: HashMap<Profile, Rc<Pool>>,
     /// A token source for each node, so that a hung node does not delay the acknowledgements to the others.
     pub(crate) token_sources: Vec<TokenSource>,
@@ -113,7 +111,6 @@ impl Backend {
             unflushed: Vec::new(),
             link_being_written: Key::default(),
             links_in_segment: Vec::new(),
-            node_without_segments: None,
             pools: HashMap::new(),
             token_sources: Vec::new(),
             slow_nodes: Vec::new(),
@@ -280,7 +277,6 @@ impl Backend {
         let previous = std::mem::replace(&mut self.routes, routes);
         self.links.values_mut().for_each(|link| link.pool.links.borrow_mut().clear());
         self.pools.values().for_each(|pool| pool.links.borrow_mut().clear());
-        self.node_without_segments.take_if(|id| self.routes.index_of(*id).is_none());
         let mut obsolete = Vec::new();
         for link in self.links.values_mut() {
             let was_primary =

@@ -41,8 +41,8 @@ impl Client {
             operation.state == State::Sent
                 && operation.details.as_ref().is_some_and(|details| details.is_probe)
         };
-        // An import drops the token of an answered read, and so does any reply in release 0.8.0. The retry of that read
-        // would see the later writes of its segment.
+        // An import drops the token of an answered read. The retry of that read would see the later writes of its
+        // segment.
         let is_recorded_read =
             |operation: &Operation| operation.kind == Kind::Read && operation.token.is_some();
         self.parser.can_reassemble()

@@ -87,10 +87,7 @@ impl Client {
         let resumes_us =
             schedule.no_segments_until_us.max(schedule.isolated_until_us).max(schedule.paused_until_us);
         // A replayed read would not register its keys for invalidation.
-        if backend.now_us() < resumes_us
-            || backend.node_without_segments.is_some()
-            || self.tracking().is_some()
-        {
+        if backend.now_us() < resumes_us || self.tracking().is_some() {
             return None;
         }
         let start = schedule.next;

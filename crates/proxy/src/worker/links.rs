@@ -192,8 +192,6 @@ impl Worker {
                 && let Some(client) = self.clients.get_mut(link.owner)
             {
                 redis::fail_restore(client, &mut self.backend, error);
-            } else if error == CommandError::SYNTAX.as_bytes() {
-                self.backend.node_without_segments = Some(link.node_id);
             }
             return Err(LinkFailure::Halted(String::from_utf8_lossy(error).into_owned()));
         }

@@ -51,8 +51,6 @@ pub(super) struct Cluster {
     directory: TempDir,
     /// The routes have changed since the proxy last got them.
     pub has_new_routes: bool,
-    /// Every second incarnation runs release 0.8.0.
-    pub has_mixed_releases: bool,
 }
 
 impl Cluster {
@@ -66,7 +64,6 @@ impl Cluster {
             incarnations_count: 0,
             directory: TempDir::new(),
             has_new_routes: false,
-            has_mixed_releases: false,
         };
         (0..shards_count).for_each(|shard| cluster.start_primary(shard));
         cluster
@@ -137,7 +134,6 @@ impl Cluster {
                 now_us,
                 run_id: node.run_id,
                 is_sharded: self.is_sharded,
-                has_segments: !self.has_mixed_releases || node.run_id % 2 == 1,
                 slots: slots_of(&self.owners, node),
                 // Each process of a real node starts with a random version.
                 slots_version: self.slots_version + ((node.run_id as u64) << 32),

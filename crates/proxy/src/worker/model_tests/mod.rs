@@ -107,8 +107,7 @@ impl Simulation {
         if dice.fault_interval > 0 {
             options.timeout_us = dice.pick(&[100_000, 300_000, 1_000_000]);
         }
-        let mut cluster = Cluster::new(if is_sharded { 1 + dice.below(3) } else { 1 }, is_sharded);
-        cluster.has_mixed_releases = dice.one_in(4);
+        let cluster = Cluster::new(if is_sharded { 1 + dice.below(3) } else { 1 }, is_sharded);
         Self {
             dice,
             now_us: START_US,

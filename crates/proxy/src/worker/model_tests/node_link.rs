@@ -42,7 +42,6 @@ pub(super) struct Context<'a> {
     pub now_us: u64,
     pub run_id: usize,
     pub is_sharded: bool,
-    pub has_segments: bool,
     /// Empty for a replica.
     pub slots: Vec<(u16, u16)>,
     pub slots_version: u64,
@@ -50,11 +49,6 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Returns whether a command has a token although the node treats it as a read.
-    fn is_read_with_token(&self, command: &Command) -> bool {
-        self.has_segments && is_token_on_read(command)
-    }
-
     /// Returns whether a command is a read whose record exists or has expired. A node does not answer that with ASK.
     fn may_have_read_record(&self, command: &Command) -> bool {
         is_token_on_read(command)
@@ -173,7 +167,7 @@ impl NodeLink {
         if self.skips_segment && command[0] != SEGMENT_COMMAND {
             return Some(Wait::Refused(SKIPPED_REPLY.to_vec()));
         }
-        let is_write = command[0] == b"ONCE" && command.len() > 4 && !node.is_read_with_token(command);
+        let is_write = command[0] == b"ONCE" && command.len() > 4 && !is_token_on_read(command);
         let has_slow_key = keys_of(command).iter().any(|key| key.starts_with(b"{0}"));
         let is_slow_read = has_slow_key && !is_write && self.transaction.is_none();
         match node.fault? {
@@ -215,13 +209,12 @@ impl NodeLink {
             [once, session, sequence, acknowledged, wrapped @ ..] if once == b"ONCE" => {
                 let ([sequence], [acknowledged]) = (numbers(sequence), numbers(acknowledged));
                 let token = Token { session: session.clone(), sequence, acknowledged };
-                if node.is_read_with_token(command) {
+                if is_token_on_read(command) {
                     self.run_read(node, &token, wrapped)
                 } else {
                     self.run_once(node, &token, wrapped)
                 }
             }
-            [name, _] if name == SEGMENT_COMMAND && !node.has_segments => self.halt("ERR syntax error"),
             [name, phase] if name == SEGMENT_COMMAND => {
                 assert_ne!(self.is_in_segment, phase == SEGMENT_BEGIN, "segments must not overlap");
                 (self.is_in_segment, self.skips_segment) = (phase == SEGMENT_BEGIN, false);

@@ -228,12 +228,3 @@ fn client_is_passed_to_the_successor_only_after_its_recorded_reads() {
         assert_eq!((scenario.is_closed, scenario.port.shared.connected_clients()), (false, 1));
     }
 }
-
-#[test]
-fn writes_wait_for_their_reads_at_a_node_without_segments() {
-    let mut scenario = Scenario::connect(Purpose::Cache, 2);
-    scenario.cluster.has_mixed_releases = true;
-    let received = scenario.exchange(&READS_AND_WRITES.replace("{1}", "{0}"), FEW_STEPS);
-    assert_eq!(received, THEIR_REPLIES);
-    assert!(scenario.port.workers[0].backend.node_without_segments.is_some());
-}
