@@ -8,6 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use edits::{PATCHES, Patch};
+// Only the files of this crate are needed; see `sources`.
+use lua_src as _;
 
 /// The Lua source files that scripts need. The libraries for files, processes and modules are deliberately
 /// left out.
