@@ -7,6 +7,7 @@ import click
 from pycluster.supervisor.configuration.settings import known_names
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import DIRECTORY_DEFAULT
+lazy from pycluster.supervisor.directory.layout import ClusterDirectory
 
 SHELLS = ("bash", "zsh", "fish")
 COMPLETION_ENV_VAR = "_PYCLUSTER_COMPLETE"
@@ -17,8 +18,6 @@ name.
 
 def complete_node(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete node names of the cluster selected by `--dir`, if there is one."""
-    from pycluster.supervisor.directory.layout import ClusterDirectory
-
     try:
         config = ClusterDirectory(Path(ctx.params.get("path") or DIRECTORY_DEFAULT)).load_config()
     except SupervisorError:

@@ -11,9 +11,10 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 import click
+lazy from click.shell_completion import CompletionItem
 
 from pycluster.cli.completion import COMPLETION_ENV_VAR
 from pycluster.cli.help_format import summary_of, write_groups
@@ -22,9 +23,6 @@ from pycluster.runtime.secret_settings import SecretFileError, redact_command_li
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.wording import did_you_mean_suffix
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
 
 STATUS_FAILED = 1
 STATUS_INVALID_INPUT = 2
@@ -123,8 +121,6 @@ class LazyGroup(click.Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Return the commands and options that start with `incomplete`."""
-        from click.shell_completion import CompletionItem
-
         found = [name for name in COMMANDS if name.startswith(incomplete)]
         items = [CompletionItem(name, help=_help_stub(name).get_short_help_str()) for name in found]
         return [*items, *click.Command.shell_complete(self, ctx, incomplete)]

@@ -18,9 +18,6 @@ lazy from cryptography.hazmat.primitives import hashes, serialization
 lazy from cryptography.hazmat.primitives.asymmetric import ec
 lazy from cryptography.x509 import oid
 
-type PrivateKey = ec.EllipticCurvePrivateKey
-"""attrs evaluates the annotations of fields, which would import the library. An alias is evaluated on use."""
-
 SCRYPT_COST = 2**14
 """The CA's public key is public, so derivation must be slow to resist brute-forcing a human-chosen secret."""
 P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
@@ -35,7 +32,7 @@ _NO_EXPIRY_DATE = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 class CertificateAuthority:
     """The cluster's CA, which signs host certificates."""
 
-    key: PrivateKey = attrs.field(repr=False)
+    key: "ec.EllipticCurvePrivateKey" = attrs.field(repr=False)  # noqa: UP037 - keeps the import lazy
 
     @classmethod
     def from_secret(cls, secret: str) -> Self:
@@ -79,7 +76,7 @@ class CertificateAuthority:
 
     def issue(
         self,
-        key: PrivateKey,
+        key: ec.EllipticCurvePrivateKey,
         names: Iterable[str],
         not_before: datetime,
         valid_for: timedelta,
@@ -109,17 +106,17 @@ class CertificateAuthority:
         )
 
 
-def new_key() -> PrivateKey:
+def new_key() -> ec.EllipticCurvePrivateKey:
     """Generate a P-256 private key for a host."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
-def read_key(key_pem: bytes) -> PrivateKey:
+def read_key(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
     """Load a host's PEM private key. Raises ValueError unless it is a valid EC key."""
     return CertificateAuthority.from_pem(key_pem).key
 
 
-def key_to_pem(key: PrivateKey) -> bytes:
+def key_to_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     """Serialize a private key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()

@@ -12,9 +12,6 @@ lazy from cryptography.hazmat.primitives import serialization
 
 from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity, read_pem
 
-type _Parsed = x509.Certificate
-"""An alias, so that attrs does not import the library when it evaluates the annotation."""
-
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
@@ -23,7 +20,7 @@ class Certificate:
     """A certificate, and the path of the file that contains it."""
 
     path: str
-    parsed: _Parsed
+    parsed: "x509.Certificate"  # noqa: UP037 - attrs would resolve the lazy import
 
     @property
     def validity(self) -> Validity:

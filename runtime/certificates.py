@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any, Self
+lazy import tempfile
 
 import attrs
 
@@ -247,8 +248,6 @@ def _anonymous_file() -> IO[bytes]:
     """Open a private, unnamed temporary file. It may hold a private key, so memory is preferred to disk."""
     if hasattr(os, "memfd_create"):  # missing if Python was built against glibc before 2.27
         return os.fdopen(os.memfd_create("certificate"), "wb")
-    import tempfile
-
     return tempfile.TemporaryFile(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 
 

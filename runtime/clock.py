@@ -5,10 +5,8 @@ Logic elsewhere takes ``now_ms`` or a ``random.Random`` as an argument, so that 
 
 import os
 import time
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    import random
+from typing import Final
+lazy import random
 
 
 def monotonic_ms() -> int:
@@ -39,9 +37,6 @@ def unix_ms() -> int:
 
 def new_rng() -> random.Random:
     """Return a generator seeded by the OS, for jitter and sampling. Not cryptographically secure."""
-    # Imported lazily to keep server startup fast.
-    import random
-
     return random.Random()
 
 

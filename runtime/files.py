@@ -5,6 +5,7 @@ import errno
 import os
 import stat
 from pathlib import Path
+lazy import tempfile
 
 GROUP_OTHER_BITS = 0o077
 """The permission bits for group and others."""
@@ -27,8 +28,6 @@ def make_private(path: Path) -> None:
 
 def owner_of_new_files(directory: Path) -> int:
     """Return the uid that this process's files get, which a network file system may map. Raises OSError."""
-    import tempfile
-
     with tempfile.TemporaryFile(dir=directory) as file:
         return os.fstat(file.fileno()).st_uid
 

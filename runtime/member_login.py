@@ -8,6 +8,8 @@ A server without a valid proof is not a node of this cluster, whichever port it 
 further commands, and its replies are not trusted.
 """
 
+lazy import hmac
+
 from pycluster.runtime import clock
 
 INTERNAL_USER = "internal connection"
@@ -71,8 +73,5 @@ class MemberLogin:
         return ("AUTH", INTERNAL_USER, "PROOF", self._compute_proof("login of who calls", nonces))
 
     def _compute_proof(self, purpose: str, nonces: str) -> str:
-        # Imported lazily to keep startup fast: most clients and commands do not need it.
-        import hmac
-
         message = f"pycluster {purpose} {nonces}"
         return hmac.digest(self._secrets[0].encode(), message.encode(), "sha256").hex()

@@ -16,6 +16,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import attrs
+lazy import psutil
 
 from pycluster.runtime import clock
 from pycluster.runtime.bind import is_loopback
@@ -130,8 +131,6 @@ def passing_certificate(secret: str) -> Iterator[Mapping[str, str]]:
 
 def local_addresses() -> frozenset[str]:
     """Return this machine's IP addresses, except loopback and link-local addresses."""
-    import psutil
-
     found: Iterable[str] = (
         each.address
         for addresses in psutil.net_if_addrs().values()

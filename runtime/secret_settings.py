@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+lazy import logging
 
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
@@ -105,9 +106,6 @@ def read_secret_text(path: str | Path) -> str:
 
 
 def _warn(message: str) -> None:
-    # Imported late, because every command loads this module.
-    import logging
-
     logging.getLogger(__name__).warning("%s", message)
 
 

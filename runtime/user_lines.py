@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+lazy import hashlib
 
 from pycluster.runtime.parsing.text_files import decode_text
 
@@ -53,9 +54,6 @@ def lines_of_file(text: bytes) -> str:
 
 def with_password(lines: str, password: str) -> str:
     """Make `password` the default user's only password, if that user has a line. Empty means ``nopass``."""
-    # Imported here, because loading OpenSSL would delay the first reply of every server.
-    import hashlib
-
     digest = hashlib.sha256(password.encode("utf-8", "surrogateescape")).hexdigest()
     login = f"#{digest}" if password else "nopass"
     return "\n".join(

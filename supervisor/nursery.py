@@ -26,11 +26,22 @@ from typing import Any, NoReturn
 from pycluster.runtime.lifecycle.loaded_code import loaded_code_fingerprint
 from pycluster.supervisor.processes.lean_imports import lean_imports
 from pycluster.supervisor.processes.shared_pages import keep_pages_shared
+lazy from pycluster.bus.process import run as run_bus
+lazy from pycluster.bus.spec import BusSpec
+lazy from pycluster.node._engine import start_memory_holder
+lazy from pycluster.node.member.preparation import warm_startup_caches
+lazy from pycluster.node.member.process import run_member
+lazy from pycluster.node.proxy.process import run as run_proxy
+lazy from pycluster.node.spec import NodeSpec
+lazy from pycluster.runtime.frames import encode_frame
+lazy from pycluster.runtime.lifecycle.process_title import set_process_title
+lazy from pycluster.supervisor.processes.fork_server import ForkServer
 
 PRELOADED_MODULES = (
     "pycluster.supervisor.processes.fork_server",
     "pycluster.bus.process",
     "pycluster.node.member.process",
+    "pycluster.node.member.preparation",
     "pycluster.node.proxy.process",
     # Python imports this codec on demand to resolve another node's address.
     "encodings.idna",
@@ -47,13 +58,8 @@ def main() -> NoReturn:
         preload()
     except Exception as exc:
         traceback.print_exc()
-        from pycluster.runtime.frames import encode_frame
-
         channel.sendall(encode_frame({"v": 1, "t": "Failed", "reason": f"{type(exc).__name__}: {exc}"}))
         os._exit(1)
-    from pycluster.runtime.lifecycle.process_title import set_process_title
-    from pycluster.supervisor.processes.fork_server import ForkServer
-
     set_process_title("fork server", short_name="fork-server")
     run_metrics = partial(_run_metrics, loaded_code_fingerprint())
     keep_pages_shared()
@@ -68,22 +74,14 @@ def preload() -> None:
     with lean_imports():
         for module in PRELOADED_MODULES:
             importlib.import_module(module)
-        from pycluster.node.member.preparation import warm_startup_caches
     warm_startup_caches()
 
 
 def _run_bus(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
-    from pycluster.bus.process import run
-    from pycluster.bus.spec import BusSpec
-
-    run(BusSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file}))
+    run_bus(BusSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file}))
 
 
 def _run_node(spec: dict[str, Any], log_file: Path, core: int | None) -> None:
-    from pycluster.node._engine import start_memory_holder
-    from pycluster.node.member.process import run_member
-    from pycluster.node.spec import NodeSpec
-
     try:
         start_memory_holder()
     except OSError as exc:
@@ -113,9 +111,7 @@ def _run_metrics(fingerprint: int | None, spec: dict[str, Any], log_file: Path, 
 
 
 def _run_proxy(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
-    from pycluster.node.proxy.process import run
-
-    run(Path(spec["directory"]), spec["log_format"], log_file, spec["plain_sockets"])
+    run_proxy(Path(spec["directory"]), spec["log_format"], log_file, spec["plain_sockets"])
 
 
 if __name__ == "__main__":

@@ -9,8 +9,11 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Self
 
 import click
+lazy from rich.progress import BarColumn, TextColumn
+lazy from rich.progress import Progress as RichProgress
 
 from pycluster.runtime import clock
+lazy from pycluster.supervisor.terminal import Terminal
 
 LINE_INTERVAL_MS = 5_000
 
@@ -46,11 +49,6 @@ class BarProgress(Progress):
 
     def __init__(self, label: str, *, is_result: bool = False) -> None:
         super().__init__(label)
-        from rich.progress import BarColumn, TextColumn
-        from rich.progress import Progress as RichProgress
-
-        from pycluster.supervisor.terminal import Terminal
-
         self.console = Terminal(stderr=not is_result)
         # Refresh explicitly on each update: a refresh thread must not run alongside the event loop.
         self._bar = RichProgress(

@@ -16,6 +16,8 @@ from typing import Any, Protocol, cast
 
 import attrs
 from attrs.validators import and_, instance_of, max_len, min_len, optional
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR, OUTDATED_HOST_ERROR, WRONG_SECRET
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
@@ -278,17 +280,11 @@ class _Handshake:
 
     def encrypt(self, text: str) -> bytes:
         """Encrypt `text` for the peer."""
-        # Imported lazily: it is slow to load and only needed when a host joins.
-        from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-
         nonce = os.urandom(ENCRYPTION_NONCE_BYTES)
         return nonce + ChaCha20Poly1305(self._encryption_key).encrypt(nonce, text.encode(), None)
 
     def decrypt(self, ciphertext: bytes) -> str:
         """Decrypt text encrypted by the peer. Raises `PeerError` on failure."""
-        from cryptography.exceptions import InvalidTag
-        from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-
         nonce, data = ciphertext[:ENCRYPTION_NONCE_BYTES], ciphertext[ENCRYPTION_NONCE_BYTES:]
         try:
             return ChaCha20Poly1305(self._encryption_key).decrypt(nonce, data, None).decode()

@@ -4,6 +4,8 @@ Each side sends a share and derives the secret from the peer's share. Different 
 secrets. An attacker gets one guess per connection and cannot use the messages for offline guessing.
 """
 
+lazy from spake2 import SPAKE2_Symmetric, SPAKEError
+
 from pycluster.bus.peers.handshake import PeerError
 
 SPAKE2_IDENTITY = b"pycluster meeting"
@@ -15,16 +17,11 @@ class PasswordExchange:
     """
 
     def __init__(self, password: str) -> None:
-        # Imported lazily: it is slow to load and only needed for CLUSTER MEET.
-        from spake2 import SPAKE2_Symmetric
-
         self._exchange = SPAKE2_Symmetric(password.encode(), idSymmetric=SPAKE2_IDENTITY)
         self.share: bytes = self._exchange.start()
 
     def derive_secret(self, share: bytes) -> str:
         """Derive the shared secret. Raises `PeerError` if `share` is not a valid peer share."""
-        from spake2 import SPAKEError
-
         try:
             secret: bytes = self._exchange.finish(share)
         except (SPAKEError, ValueError) as exc:

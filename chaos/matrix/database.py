@@ -2,15 +2,14 @@
 
 from contextlib import ExitStack, closing
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+
+lazy import psycopg
 
 from pycluster.chaos.postgres import START_TIMEOUT_S, PostgresError, PostgresServer, find_programs
 from pycluster.runtime.install_hint import PSYCOPG_REQUIREMENT, install_command
 from pycluster.runtime.polling import poll
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
-
-if TYPE_CHECKING:
-    import psycopg
 
 _STANDBY_NAME = "successor"
 
@@ -42,8 +41,6 @@ class SourceDatabase:
 
     def connect(self) -> psycopg.Connection[Any]:
         """Connect to the primary in autocommit mode. Raises `psycopg.OperationalError`."""
-        import psycopg
-
         return psycopg.connect(self.dsn, autocommit=True)
 
     def fail_over(self) -> None:

@@ -21,6 +21,9 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import join_truncated
+lazy from pycluster.cluster.map.setting_changes import ChangeSettings
+lazy from pycluster.supervisor.changes.cluster_wide_change import submit
+lazy from pycluster.supervisor.diagnostics.cluster_settings import query_users
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
@@ -68,9 +71,6 @@ def acl(*, action: str, words: tuple[str, ...], as_json: bool, path: Path) -> No
 
 def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str]]) -> list[str]:
     """Commit the rules, by user, that `new_rules` computes from the current config. Return warnings."""
-    from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.changes.cluster_wide_change import submit
-
     directory, config = open_running_cluster(path)
     check_no_acl_file(config.settings)
 
@@ -83,8 +83,6 @@ def _change_users(path: Path, new_rules: Callable[[ClusterConfig], dict[str, str
 
 
 def _deletions(path: Path, config: ClusterConfig, names: Sequence[str]) -> dict[str, str]:
-    from pycluster.supervisor.diagnostics.cluster_settings import query_users
-
     known = {*lines_by_name(config.settings), *registered_users(config.common)}
     unreachable: Sequence[str] = ()
     if not known.issuperset(names):
@@ -99,8 +97,6 @@ def _deletions(path: Path, config: ClusterConfig, names: Sequence[str]) -> dict[
 
 
 def _list(path: Path, names: Sequence[str], *, as_json: bool) -> None:
-    from pycluster.supervisor.diagnostics.cluster_settings import query_users
-
     directory, config = open_running_cluster(path)
     found, unreachable = query_users(config, load_cluster_map(directory))
     wanted = [join_args([name]) for name in names]

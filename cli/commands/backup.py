@@ -27,11 +27,23 @@ from pycluster.transfer.endpoints import (
     endpoint_from_url,
     endpoint_name,
 )
+lazy from pycluster.client import ClusterError
+lazy from pycluster.client.errors import UsageError
+lazy from pycluster.supervisor.directory.own_certificate import authority_id
+lazy from pycluster.transfer.backup.manifest import Manifest
+lazy from pycluster.transfer.backup.saved_settings import (
+    portable_settings,
+    saved_ports,
+    with_keyspace_settings,
+)
+lazy from pycluster.transfer.backup.snapshotter import Snapshotter
+lazy from pycluster.transfer.backup.source_client import SourceClient
+lazy from pycluster.transfer.backup.sources import fetch_settings, fetch_users
+lazy from pycluster.transfer.backup.writer import DirectoryWriter, StreamWriter
+lazy from pycluster.transfer.errors import TransferError
 
 if TYPE_CHECKING:
     from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-    from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.source_client import SourceClient
     from pycluster.transfer.backup.writer import BackupWriter
 
 STDOUT_ARG = "-"
@@ -65,12 +77,6 @@ def backup(
       pycluster backup - | gzip > backup.zip.gz
       pycluster backup /backups/old-server --from redis://10.0.0.5:6379
     """
-    from pycluster.client import ClusterError
-    from pycluster.client.errors import UsageError
-    from pycluster.transfer.backup.source_client import SourceClient
-    from pycluster.transfer.backup.writer import DirectoryWriter, StreamWriter
-    from pycluster.transfer.errors import TransferError
-
     started_ms = clock.monotonic_ms()
     reject_url(place, "--from")
     if require_sentinel and source is None:
@@ -123,16 +129,6 @@ def _write_backup(
 
     `clients` is keyed by plain port. Port 0 stands for the sharded keyspace.
     """
-    from pycluster.supervisor.directory.own_certificate import authority_id
-    from pycluster.transfer.backup.manifest import Manifest
-    from pycluster.transfer.backup.saved_settings import (
-        portable_settings,
-        saved_ports,
-        with_keyspace_settings,
-    )
-    from pycluster.transfer.backup.snapshotter import Snapshotter
-    from pycluster.transfer.backup.sources import fetch_settings, fetch_users
-
     started_ms = clock.unix_ms()
     with ExitStack() as stack, create_progress("copying") as progress:
         for client in clients.values():

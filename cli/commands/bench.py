@@ -17,6 +17,7 @@ from pycluster.bench.load_report import to_tables
 from pycluster.cli.options.quantities import Bytes, Seconds, WholeSeconds
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.terminal import Terminal
+lazy from pycluster.bench import _loadgen
 
 RATE_DEFAULT = 10_000.0
 FILL_CONNECTIONS = 8
@@ -194,8 +195,6 @@ def bench(
         **load_options,
     )
     _build_load_generator()
-    from pycluster.bench import _loadgen
-
     try:
         with pinned_to_core(core):
             if fill:
@@ -227,8 +226,6 @@ def _build_load_generator() -> None:
 
 def _fill(settings: LoadSettings) -> None:
     """Write every key once, as fast as possible."""
-    from pycluster.bench import _loadgen
-
     one_pass = attrs.evolve(settings, ops=settings.keys, duration_s=None, warmup_s=0.0)
     writes = attrs.evolve(one_pass, reads=0, writes=1, distribution="sequential")
     fill = attrs.evolve(writes, rate=None, spin=False, connections=FILL_CONNECTIONS, pipeline=FILL_PIPELINE)

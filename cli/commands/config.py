@@ -21,10 +21,18 @@ from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
+lazy from pycluster.cluster.map.setting_changes import ChangeSettings
+lazy from pycluster.supervisor.changes.checks.data_loss import predict_impact
+lazy from pycluster.supervisor.changes.cluster_wide_change import submit, validate_cluster_settings
+lazy from pycluster.supervisor.changes.offline_unset import unset_while_stopped
+lazy from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
+lazy from pycluster.supervisor.configuration.settings import merge_partial_settings, normalize_units
+lazy from pycluster.supervisor.diagnostics.cluster_settings import explain_settings, query_settings
+lazy from pycluster.supervisor.directory.adoption import running_nodes
+lazy from pycluster.supervisor.directory.node_settings import describe_override_conflicts
 
 if TYPE_CHECKING:
     from pycluster.cluster.map.cluster_settings import ClusterSettings
-    from pycluster.cluster.map.setting_changes import ChangeSettings
     from pycluster.supervisor.diagnostics.cluster_settings import ExplainedValue, ObservedSetting
 
 
@@ -97,9 +105,6 @@ def _canonical_name(name: str) -> str:
 
 
 def _unset(path: Path, args: Sequence[str], *, assume_yes: bool) -> None:
-    from pycluster.supervisor.changes.offline_unset import unset_while_stopped
-    from pycluster.supervisor.directory.adoption import running_nodes
-
     directory, config = open_cluster(path)
     if not config.nodes or running_nodes(directory, config):
         _change_settings(path, {}, args, assume_yes=assume_yes)
@@ -115,16 +120,6 @@ def _unset(path: Path, args: Sequence[str], *, assume_yes: bool) -> None:
 
 
 def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str], *, assume_yes: bool) -> None:
-    from pycluster.cluster.map.setting_changes import ChangeSettings
-    from pycluster.supervisor.changes.checks.data_loss import predict_impact
-    from pycluster.supervisor.changes.cluster_wide_change import (
-        submit,
-        validate_cluster_settings,
-    )
-    from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
-    from pycluster.supervisor.configuration.settings import merge_partial_settings, normalize_units
-    from pycluster.supervisor.directory.node_settings import describe_override_conflicts
-
     directory, config = open_running_cluster(path)
     given, names = normalize_units(given), [_canonical_name(name) for name in to_unset]
     before: dict[str, str] = {}
@@ -158,8 +153,6 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
 
 
 def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -> None:
-    from pycluster.supervisor.diagnostics.cluster_settings import explain_settings, query_settings
-
     directory, config = open_running_cluster(path)
     cluster_map, lowered = load_cluster_map(directory), [each.lower() for each in patterns]
     found: dict[str, object]

@@ -7,7 +7,7 @@ import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 import click
 from click.core import ParameterSource
@@ -19,10 +19,21 @@ from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import enable_output_dropping
 from pycluster.supervisor.errors import InputError, SupervisorError
-
-if TYPE_CHECKING:
-    from pycluster.cdc.options import FollowerOptions
-    from pycluster.client import Cluster
+lazy from pycluster.cdc.follower import Follower, check
+lazy from pycluster.cdc.options import FollowerOptions, parse_scope, read_dsn_file, split_dsn_lines
+lazy from pycluster.cdc.plan import describe
+lazy from pycluster.cdc.status import forget
+lazy from pycluster.cli.shell.command import url_endpoint
+lazy from pycluster.client import Cluster
+lazy from pycluster.client.errors import (
+    AuthenticationError,
+    ClusterError,
+    NoNodeReachableError,
+    NoPermissionError,
+    UsageError,
+)
+lazy from pycluster.client.patterns.freshness.subscription import DatabaseKeys
+lazy from pycluster.transfer.endpoints import endpoints_by_port, unreachable_message
 
 log = logging.getLogger(__name__)
 
@@ -120,8 +131,6 @@ def follow(
     set_process_title("follow", short_name="pycluster-cdc")  # the arguments may contain passwords
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     logs.setup("follow", log_format=log_format, file=log_file, output=logs.STDOUT_STDERR_FDS)
-    from pycluster.client.errors import ClusterError, UsageError
-
     try:
         if forget is not None:
             if dsns or schemas or tables or check:
@@ -159,16 +168,11 @@ def _log_and_exit(error: Exception, status: int) -> NoReturn:
 
 
 def _follow(client: Cluster[bytes], options: FollowerOptions) -> None:
-    from pycluster.cdc.follower import Follower
-
     with contextlib.suppress(KeyboardInterrupt):
         Follower(client, options).run()
 
 
 def _check(options: FollowerOptions) -> None:
-    from pycluster.cdc.follower import check
-    from pycluster.cdc.plan import describe
-
     plan = check(options)
     for problem in plan.skipped:
         click.echo(f"skipped: {problem.summary}")
@@ -178,9 +182,6 @@ def _check(options: FollowerOptions) -> None:
 
 
 def _forget(client: Cluster[bytes], name: str) -> None:
-    from pycluster.cdc.status import forget
-    from pycluster.client.patterns.freshness.subscription import DatabaseKeys
-
     if not forget(client, DatabaseKeys(name)):
         raise InputError(f"no database has been followed under the name {name}; see `pycluster status`")
     click.echo(
@@ -198,9 +199,6 @@ def _parse_options(
     name: str | None,
     partitions: int,
 ) -> FollowerOptions:
-    from pycluster.cdc.options import FollowerOptions, parse_scope, read_dsn_file, split_dsn_lines
-    from pycluster.client.patterns.freshness.subscription import DatabaseKeys
-
     try:
         from pycluster.cdc.dsn import Dsn
     except ImportError as exc:
@@ -234,11 +232,6 @@ def _parse_options(
 
 def _connect_to_cache(path: Path, url: str | None) -> Cluster[bytes]:
     """Return a client. An unreachable cluster is not an error, but a rejected login is."""
-    from pycluster.cli.shell.command import url_endpoint
-    from pycluster.client import Cluster
-    from pycluster.client.errors import AuthenticationError, NoNodeReachableError, NoPermissionError
-    from pycluster.transfer.endpoints import endpoints_by_port, unreachable_message
-
     if url is not None:
         if click.get_current_context().get_parameter_source("path") is ParameterSource.COMMANDLINE:
             raise InputError("--url cannot be combined with --dir")

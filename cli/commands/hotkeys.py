@@ -6,12 +6,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+lazy import trio
+lazy from rich.cells import cell_len
 
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.report.key_names import format_key
+lazy from pycluster.supervisor.metrics.stats.hot_keys import hot_keys_query, merge_hot_keys
+lazy from pycluster.supervisor.metrics.stats.overview import format_number
+lazy from pycluster.supervisor.monitoring.collector import Collector
+lazy from pycluster.supervisor.monitoring.report.table import terminal_width
 
 if TYPE_CHECKING:
     from pycluster.supervisor.metrics.stats.hot_keys import ClusterKey
@@ -50,11 +56,6 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
       pycluster hotkeys
       pycluster hotkeys --big --count 20
     """
-    import trio
-
-    from pycluster.supervisor.metrics.stats.hot_keys import hot_keys_query, merge_hot_keys
-    from pycluster.supervisor.monitoring.collector import Collector
-
     directory, _config = open_running_cluster(path)
     query = hot_keys_query(["MEMORY"] if big else ["READS", "WRITES"], count)
     collector = Collector(directory, query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
@@ -67,8 +68,6 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
         for each in keys:
             click.echo(json.dumps(each.to_plain()))
     elif keys:
-        from pycluster.supervisor.monitoring.report.table import terminal_width
-
         click.echo("\n".join(format_table(keys, width=terminal_width())))
     else:
         click.echo("no keys found" if big else "no hot keys: no key is accessed often enough to be listed")
@@ -78,8 +77,6 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
 
 def format_table(keys: Sequence[ClusterKey], *, width: int | None) -> list[str]:
     """Format the keys as a table, truncating names to fit `width` if it is given."""
-    from pycluster.supervisor.metrics.stats.overview import format_number
-
     rows = [
         (
             each.key.name,
@@ -98,8 +95,6 @@ def format_key_table(
     rows: Sequence[Sequence[str]], justify: Callable[[str, int], str], *, width: int | None
 ) -> list[str]:
     """Align rows that start with a key or a pattern, which is truncated to fit `width` if that is given."""
-    from rich.cells import cell_len
-
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)][1:]
     key_width_max = None if width is None else max(width - sum(widths) - 2 * len(widths), KEY_WIDTH_MIN)
     keys = [format_key(row[0], width=key_width_max) for row in rows]

@@ -4,10 +4,11 @@ import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import click
+lazy import trio
 
 from pycluster.cli.options.common import directory_option, password_file_option
 from pycluster.cli.options.endpoints import SingleEndpointCommand
@@ -29,9 +30,12 @@ from pycluster.transfer.endpoints import (
     unreachable_message,
 )
 from pycluster.transfer.errors import TransferError
-
-if TYPE_CHECKING:
-    from pycluster.transfer.run import ImportPlan
+lazy from pycluster.client import AsyncCluster, ClusterError
+lazy from pycluster.client.errors import NoNodeReachableError
+lazy from pycluster.transfer.direct_addresses import DirectAddresses
+lazy from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
+lazy from pycluster.transfer.progress import import_progress
+lazy from pycluster.transfer.run import Import, ImportPlan
 
 PAUSE_S_DEFAULT = 10.0
 PAUSE_S_MAX = 600.0
@@ -106,10 +110,6 @@ def import_command(
     """
     # Keep importing even if the progress output is no longer being read.
     enable_output_dropping()
-    import trio
-
-    from pycluster.transfer.run import ImportPlan
-
     plan = ImportPlan(replace=replace, follow=follow, cut_over=cut_over, pause_ms=round(1_000 * pause_s))
     if plain_port is not None:
         _import_to_plain_port(source, client_password(password_file), target, path, plain_port, plan)
@@ -132,9 +132,6 @@ def _import_to_plain_port(
     source: str, password: str | None, target: str | None, path: Path, plain_port: int, options: ImportPlan
 ) -> None:
     """Import an entire standalone server into a Redis port or a plain port."""
-    from pycluster.transfer.direct_addresses import DirectAddresses
-    from pycluster.transfer.plain_port import PlainPortImportPlan, Server, import_into_plain_port
-
     if target is not None:
         raise InputError("--redis-port cannot be used with --to: it refers to the cluster in --dir")
     directory, config = open_cluster(path)
@@ -177,7 +174,6 @@ def _import_to_plain_port(
 
 def _wait_for_interrupt() -> None:
     """Block until SIGINT or SIGTERM."""
-    import trio
 
     # Unlike `sigwait`, a handler also works if the kernel delivers the signal to another thread.
     async def wait() -> None:
@@ -188,12 +184,6 @@ def _wait_for_interrupt() -> None:
 
 
 async def _run(endpoints: tuple[Endpoint, Endpoint], plan: ImportPlan) -> None:
-    import trio
-
-    from pycluster.client import ClusterError
-    from pycluster.transfer.progress import import_progress
-    from pycluster.transfer.run import Import
-
     stop_requested = trio.Event()
     try:
         with import_progress() as progress:
@@ -234,9 +224,6 @@ async def _run(endpoints: tuple[Endpoint, Endpoint], plan: ImportPlan) -> None:
 @asynccontextmanager
 async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, Any]) -> AsyncIterator[Any]:
     """Connect to the source or target. Raises a TransferError that names `side` if it is unreachable."""
-    from pycluster.client import AsyncCluster
-    from pycluster.client.errors import NoNodeReachableError
-
     (host, port), *others = seeds
     with translate_tls_file_errors(side):
         client = AsyncCluster(
@@ -257,8 +244,6 @@ async def _connect(side: str, seeds: list[tuple[str, int]], settings: dict[str, 
 
 async def _watch_interrupts(stop_requested: Any, *, task_status: Any) -> None:
     """Stop following on the first SIGINT or SIGTERM, and abort the import on the second."""
-    import trio
-
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
         task_status.started()
         async for _signum in signals:

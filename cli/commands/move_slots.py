@@ -15,6 +15,7 @@ from pycluster.supervisor.diagnostics.shards import Shard, shard_of
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, parse_slots
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
+lazy from pycluster.supervisor.monitoring.convergence import wait_for_view
 
 
 @click.command("move-slots")
@@ -41,8 +42,6 @@ def move_slots(*, slots: tuple[str, ...], node: str, yes: bool, path: Path, as_j
       pycluster move-slots 0-100 --to 7002
       pycluster move-slots 7,9 --to 7001
     """
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-
     ignore_hangup()
     wanted = parse_slots(slots)
     change, config = open_resharding(path)

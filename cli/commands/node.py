@@ -24,6 +24,12 @@ from pycluster.supervisor.configuration.open_users import (
 from pycluster.supervisor.configuration.settings import check_settings, normalize_units, snapshot_defaults
 from pycluster.supervisor.errors import InputError, SupervisorError, translate_file_errors
 from pycluster.supervisor.hints import BIND_DEFAULT
+lazy from pycluster.cli.commands.cluster_node import run_cluster_node
+lazy from pycluster.node._engine import EngineError
+lazy from pycluster.node.process.listening import ListenError
+lazy from pycluster.node.spec import STATUS_UNSAVED
+lazy from pycluster.node.standalone.main import run_standalone
+lazy from pycluster.node.standalone.spec import StandaloneSpec
 
 log = logging.getLogger(__name__)
 
@@ -111,8 +117,6 @@ def node(
                 "node or `up`"
             )
 
-        from pycluster.cli.commands.cluster_node import run_cluster_node
-
         run_cluster_node(settings, bind=bind, port=port, path=path or Path(), log_format=log_format)
         return
     _check_process_options(settings, level)
@@ -138,12 +142,6 @@ def node(
         external_addresses(bind), passwordless_users(settings), "--requirepass-file FILE"
     ):
         log.warning("%s", note)
-
-    from pycluster.node._engine import EngineError
-    from pycluster.node.process.listening import ListenError
-    from pycluster.node.spec import STATUS_UNSAVED
-    from pycluster.node.standalone.main import run_standalone
-    from pycluster.node.standalone.spec import StandaloneSpec
 
     spec = StandaloneSpec(
         settings=settings,

@@ -39,6 +39,22 @@ from pycluster.supervisor.duties.backup_retention import keep_newest_backup
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
+lazy from pycluster.cli.slots.auto_placement import describe_rebuild
+lazy from pycluster.cluster.consensus.recovery import state_without_lost_hosts
+lazy from pycluster.cluster.history.loss import is_promoted_empty
+lazy from pycluster.cluster.map.lost_hosts import AbandonNodes
+lazy from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
+lazy from pycluster.supervisor.changes.checks.data_loss import predict_impact
+lazy from pycluster.supervisor.changes.new_nodes import plan_missing_shards
+lazy from pycluster.supervisor.diagnostics.history import (
+    HISTORY_BYTES_MAX,
+    collect_history,
+    describe_promotion,
+)
+lazy from pycluster.supervisor.directory.node_settings import eviction_policy
+lazy from pycluster.supervisor.monitoring.connections.bus_watchdog import request_bus
+lazy from pycluster.supervisor.monitoring.connections.placement_requests import local_client
+lazy from pycluster.supervisor.monitoring.convergence import wait_for_view
 
 LEASE_POLL_INTERVAL_S = 0.02
 FAILOVER_TIMEOUT_S = 10.0
@@ -187,13 +203,6 @@ def _failover_losses(
     directory: ClusterDirectory, cluster_map: ClusterMap, lost: set[str], path: Path
 ) -> tuple[KeyspaceGaps, list[str]]:
     """Return the slots and ports that failovers have already emptied, and a line for each lossy failover."""
-    from pycluster.cluster.history.loss import is_promoted_empty
-    from pycluster.supervisor.diagnostics.history import (
-        HISTORY_BYTES_MAX,
-        collect_history,
-        describe_promotion,
-    )
-
     if not lost:
         return KeyspaceGaps(), []
     history = collect_history(
@@ -215,11 +224,6 @@ def _describe_recreation(
     directory: ClusterDirectory, config: ClusterConfig, lost: set[str], gaps: KeyspaceGaps
 ) -> list[str]:
     """Describe where the lost ports will run, and the evictions that their nodes cause."""
-    from pycluster.cluster.consensus.recovery import state_without_lost_hosts
-    from pycluster.supervisor.changes.checks.data_loss import predict_impact
-    from pycluster.supervisor.changes.new_nodes import plan_missing_shards
-    from pycluster.supervisor.directory.node_settings import eviction_policy
-
     surviving = state_without_lost_hosts(load_persistent_state(directory), lost).committed_map
     after = config.with_nodes(plan_missing_shards(config, surviving))
     lines = ["the remaining nodes will serve these slots, without their keys"] if gaps.slots else []
@@ -256,8 +260,6 @@ def _keep_newest_backup(directory: ClusterDirectory, config: ClusterConfig) -> N
 
 def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, restore: str) -> None:
     """Request that the supervisor recreate the shards. It continues if this command is interrupted."""
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-
     try:
         _request(directory, path, {"t": "RecreateShards", "restore_command": restore})
     except SupervisorError as exc:
@@ -274,9 +276,6 @@ def _recreate(directory: ClusterDirectory, config: ClusterConfig, path: Path, re
 
 
 def _print_rebuild(directory: ClusterDirectory, path: Path) -> None:
-    from pycluster.cli.slots.auto_placement import describe_rebuild
-    from pycluster.supervisor.monitoring.connections.placement_requests import local_client
-
     for line in describe_rebuild(local_client(directory)):
         click.echo(escape_line(line))
     click.echo(f"follow the placement with `{format_command('status', path)}`")
@@ -302,10 +301,6 @@ def has_lease(path: Path, *, renewed: bool) -> bool:
 
 def _remove_hosts(directory: ClusterDirectory, lost: Sequence[HostRecord], loss: HostLoss) -> None:
     """Request that the coordinator remove the lost hosts, giving up no more data than `loss`."""
-    from pycluster.cluster.map.lost_hosts import AbandonNodes
-    from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
-    from pycluster.supervisor.monitoring.connections.bus_watchdog import request_bus
-
     abandon = AbandonNodes(
         host_ids=tuple(host.host_id for host in lost), shard_ids=tuple(each.shard_id for each in loss.shards)
     )

@@ -16,6 +16,17 @@ from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings
 from pycluster.supervisor.monitoring.connections import control
+lazy from pycluster.supervisor.monitoring.backfills import ProgressNotes, query_backfills
+lazy from pycluster.supervisor.monitoring.convergence import wait_for_view
+lazy from pycluster.supervisor.runner.rolling_restart.all_hosts import (
+    other_hosts_in_restart_order,
+    restart_hosts,
+    send_via_bus,
+)
+lazy from pycluster.supervisor.runner.rolling_restart.host import rolling_restart_host
+lazy from pycluster.supervisor.runner.rolling_restart.nodes import wait_until_healthy
+lazy from pycluster.supervisor.runner.rolling_restart.replacement import collect_cluster_state
+lazy from pycluster.supervisor.runner.rolling_restart.resync import resync_replica
 
 
 @click.command()
@@ -61,9 +72,6 @@ def restart(
       pycluster restart 7001
       pycluster restart --rolling --all-hosts
     """
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-    from pycluster.supervisor.runner.rolling_restart.resync import resync_replica
-
     ignore_hangup()
     if all_hosts and not rolling:
         raise InputError("--all-hosts requires --rolling")
@@ -122,9 +130,6 @@ def _find_nodes(config: ClusterConfig, name: str) -> list[NodePlan]:
 def _restart_node(
     path: Path, directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan, *, force: bool
 ) -> None:
-    from pycluster.supervisor.monitoring.backfills import ProgressNotes, query_backfills
-    from pycluster.supervisor.monitoring.convergence import wait_for_view
-
     notes = ProgressNotes(partial(click.echo, err=True))
 
     def show_progress() -> None:
@@ -143,15 +148,6 @@ def _rolling_restart(directory: ClusterDirectory, config: ClusterConfig, *, all_
     """Perform a rolling restart of this host and, with `all_hosts`, of the other hosts. Each host uses its
     installed version.
     """
-    from pycluster.supervisor.runner.rolling_restart.all_hosts import (
-        other_hosts_in_restart_order,
-        restart_hosts,
-        send_via_bus,
-    )
-    from pycluster.supervisor.runner.rolling_restart.host import rolling_restart_host
-    from pycluster.supervisor.runner.rolling_restart.nodes import wait_until_healthy
-    from pycluster.supervisor.runner.rolling_restart.replacement import collect_cluster_state
-
     warn = partial(click.echo, err=True)
     rolling_restart_host(directory, config, click.echo, warn)
     if all_hosts:

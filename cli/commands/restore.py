@@ -24,12 +24,23 @@ from pycluster.transfer.endpoints import (
     endpoint_name,
     shards_target_warning,
 )
+lazy from pycluster.client import ClusterError
+lazy from pycluster.transfer.backup.manifest import BackupError
+lazy from pycluster.transfer.backup.reader import open_backup
+lazy from pycluster.transfer.backup.restore_plan import RestorePlan
+lazy from pycluster.transfer.backup.restore_run import RestoreRun
+lazy from pycluster.transfer.backup.targets import (
+    missing_target_message,
+    resolve_targets,
+    select_data_sets,
+    select_lost_data,
+    single_data_set,
+)
+lazy from pycluster.transfer.errors import TransferError
 
 if TYPE_CHECKING:
     from pycluster.transfer.backup.manifest import DataSet
     from pycluster.transfer.backup.reader import Backup
-    from pycluster.transfer.backup.restore_plan import RestorePlan
-    from pycluster.transfer.backup.restore_run import RestoreRun
 
 
 @click.command(cls=SingleEndpointCommand)
@@ -117,17 +128,6 @@ def restore(
       pycluster restore /backups/monday --match 'user:*' --replace
       pycluster restore dump.rdb --dry-run
     """
-    from pycluster.client import ClusterError
-    from pycluster.transfer.backup.manifest import BackupError
-    from pycluster.transfer.backup.reader import open_backup
-    from pycluster.transfer.backup.restore_plan import RestorePlan
-    from pycluster.transfer.backup.targets import (
-        resolve_targets,
-        select_data_sets,
-        select_lost_data,
-        single_data_set,
-    )
-
     reject_url(place, "--to")
     if replace and missing:
         raise InputError("--replace and --missing are mutually exclusive")
@@ -183,8 +183,6 @@ def _check_skipped_indexes(
     backup: Backup, selected: Sequence[DataSet], restored: Sequence[DataSet], path: Path
 ) -> None:
     """Raise InputError if a data set without keys has search indexes, but no target."""
-    from pycluster.transfer.backup.targets import missing_target_message
-
     if data := [
         each for each in selected if each not in restored and backup.search_definitions(each).indexes
     ]:
@@ -202,10 +200,6 @@ def _restore(backup: Backup, plan: RestorePlan, *, assume_yes: bool) -> None:
     """Run the restore and print the result. If it fails partway, the error reports how many keys were
     restored.
     """
-    from pycluster.client import ClusterError
-    from pycluster.transfer.backup.restore_run import RestoreRun
-    from pycluster.transfer.errors import TransferError
-
     lines: list[str] = []
     with create_progress("restoring") as progress:
 

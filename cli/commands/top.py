@@ -8,11 +8,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+lazy import trio
 
 from pycluster.cli.options.common import directory_option
 from pycluster.cli.options.quantities import Seconds
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
+lazy from pycluster.cli.commands.top_screen import TopScreen
+lazy from pycluster.cli.commands.until_signal import run_until_signal
+lazy from pycluster.supervisor.metrics.stats.poller import OverviewPoller
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,17 +53,11 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
       pycluster top
       pycluster top --once --json
     """
-    import trio
-
     directory, _config = open_cluster(path)
     if sys.stdout.isatty() and not once and not as_json:
-        from pycluster.cli.commands.top_screen import TopScreen
-
         screen = TopScreen()
         trio.run(screen.run, partial(_refresh, directory, interval_s, screen.show, once=False))
         return
-
-    from pycluster.cli.commands.until_signal import run_until_signal
 
     show = _print_json if as_json else _print_text
     trio.run(run_until_signal, partial(_refresh, directory, interval_s, show, once=once))
@@ -67,11 +65,6 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
 
 async def _refresh(directory: ClusterDirectory, interval_s: float, show: Show, *, once: bool) -> None:
     """Query the cluster and call `show` at every interval, until cancelled."""
-    import trio
-
-    # Imported lazily, as other commands do not need this module.
-    from pycluster.supervisor.metrics.stats.poller import OverviewPoller
-
     poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
     while True:
         _sample, summary = await poller.poll()

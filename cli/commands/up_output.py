@@ -36,12 +36,15 @@ from pycluster.supervisor.directory.bus_state import check_state, load_cluster_m
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import ack_replicas_warnings, format_command
+lazy from pycluster.cli.slots.auto_placement import complete_state, describe_effect
+lazy from pycluster.supervisor.changes.commit import check_can_commit
+lazy from pycluster.supervisor.diagnostics.diagnosis import outage_warnings
+lazy from pycluster.supervisor.monitoring.connections.placement_requests import local_client
+lazy from pycluster.supervisor.monitoring.host import HostState
 
 
 def describe_dry_run(directory: ClusterDirectory, options: UpOptions, *, rebuild_state: bool) -> list[str]:
     """Plan and check as `up` does, and return the plan as lines. Raises the same errors."""
-    from pycluster.supervisor.changes.commit import check_can_commit
-
     directory.check_socket_paths()
     plan = plan_options(directory, options, is_running=has_supervisor(directory))
     plan, impact = check_plan(directory, plan)
@@ -134,9 +137,6 @@ def replicas_warnings(options: UpOptions, directory: ClusterDirectory) -> list[s
 def print_running_state(directory: ClusterDirectory, config: ClusterConfig, plan: Plan) -> None:
     """Print the placement, the limits and any outage of a running cluster that has applied `plan`."""
     if plan.placement and plan.placement.is_auto:
-        from pycluster.cli.slots.auto_placement import complete_state, describe_effect
-        from pycluster.supervisor.monitoring.connections.placement_requests import local_client
-
         # The nodes report their memory only under automatic placement, which starts a few seconds later.
         try:
             print_notes(describe_effect(complete_state(local_client(directory)).layout))
@@ -147,7 +147,4 @@ def print_running_state(directory: ClusterDirectory, config: ClusterConfig, plan
     if plan.options.hosts.join:
         wait_for_discovery(directory)
     if config.bus_port:
-        from pycluster.supervisor.diagnostics.diagnosis import outage_warnings
-        from pycluster.supervisor.monitoring.host import HostState
-
         print_notes(outage_warnings(HostState(directory, directory.load_config() or config)))

@@ -5,11 +5,22 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+lazy import trio
 
 from pycluster.cli.commands.hotkeys import format_key_table
 from pycluster.cli.options.common import directory_option
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.directory.opening import open_running_cluster
+lazy from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+lazy from pycluster.runtime.secret_settings import client_password
+lazy from pycluster.supervisor.metrics.credentials import Credentials
+lazy from pycluster.supervisor.metrics.stats.overview import format_number
+lazy from pycluster.supervisor.metrics.usage.port_sampler import Budget
+lazy from pycluster.supervisor.metrics.usage.report import collect_usage
+lazy from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S
+lazy from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus
+lazy from pycluster.supervisor.monitoring.report.table import terminal_width
+lazy from pycluster.supervisor.wording import join_truncated
 
 if TYPE_CHECKING:
     from pycluster.supervisor.metrics.usage.estimates import PatternUsage
@@ -59,16 +70,6 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
       pycluster usage
       pycluster usage --count 30 --json
     """
-    import trio
-
-    from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-    from pycluster.runtime.secret_settings import client_password
-    from pycluster.supervisor.metrics.credentials import Credentials
-    from pycluster.supervisor.metrics.usage.port_sampler import Budget
-    from pycluster.supervisor.metrics.usage.report import collect_usage
-    from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S
-    from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus
-
     directory, config = open_running_cluster(path)
     credentials = None if user is None else Credentials(user, client_password(None) or "")
     request = BusStatusRequest(with_nodes=True)
@@ -80,8 +81,6 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
         for port in ports:
             click.echo(json.dumps(port.to_plain()))
     else:
-        from pycluster.supervisor.monitoring.report.table import terminal_width
-
         click.echo("\n\n".join("\n".join(format_port(port, width=terminal_width())) for port in ports))
     if any(port.problems for port in ports):
         raise click.exceptions.Exit(STATUS_INCOMPLETE)
@@ -100,9 +99,6 @@ def format_port(port: PortUsage, *, width: int | None) -> list[str]:
 
 
 def _format_cells(each: PatternUsage) -> tuple[str, ...]:
-    from pycluster.supervisor.metrics.stats.overview import format_number
-    from pycluster.supervisor.wording import join_truncated
-
     def format_rate(per_s: float) -> str:
         return "<1" if 0 < per_s < 1 else format_number(per_s)
 

@@ -28,6 +28,10 @@ from pycluster.supervisor.directory.volatile_state import discard_volatile_state
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
 from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
+lazy from pycluster.bus.process import run
+lazy from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
+lazy from pycluster.supervisor.changes.checks.file_system import check_file_system
+lazy from pycluster.supervisor.directory.formats import pid_record
 
 BUS_PORT_DEFAULT = 17_000
 
@@ -70,11 +74,6 @@ def witness(
     Examples:
       pycluster witness --bind 10.0.0.3 --join 10.0.0.1:17000 --secret-file secret
     """
-    from pycluster.bus.process import run
-    from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
-    from pycluster.supervisor.changes.checks.file_system import check_file_system
-    from pycluster.supervisor.directory.formats import pid_record
-
     ignore_hangup()
     set_private_umask()
     directory = ClusterDirectory(path)

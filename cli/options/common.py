@@ -14,6 +14,9 @@ from pycluster.runtime.reporting import logs
 from pycluster.runtime.zones import ZONE_CHARS_MAX, is_zone_name
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT, DIRECTORY_DEFAULT
+lazy from pycluster.runtime.own_certificate import is_certifiable
+lazy from pycluster.supervisor.changes.checks.machine import owner_of
+lazy from pycluster.supervisor.directory.layout import ClusterDirectory
 
 YES_NO = click.Choice(["yes", "no"])
 
@@ -28,8 +31,6 @@ class ClusterPath(click.Path):
         self, value: str | os.PathLike[str], param: click.Parameter | None, ctx: click.Context | None
     ) -> str | bytes | os.PathLike[str]:
         """Convert to a path. Raise `InputError` if the current user cannot read the directory."""
-        from pycluster.supervisor.directory.layout import ClusterDirectory
-
         path = Path(value)
         try:
             files = (path, ClusterDirectory(path).config_file)
@@ -47,8 +48,6 @@ def _can_read(path: Path) -> bool:
 
 
 def _access_denied_message(path: Path) -> str:
-    from pycluster.supervisor.changes.checks.machine import owner_of
-
     try:
         name = owner_of(path)
         creator = owner_of(path / "cluster.json") if _can_read(path) else name
@@ -125,9 +124,6 @@ def _validate_tls_names(
     """
     if not values:
         return None
-    # Imported lazily to keep startup fast; most commands do not need it.
-    from pycluster.runtime.own_certificate import is_certifiable
-
     for value in values:
         if value and not is_certifiable(value):
             raise click.BadParameter(f"{value!r} is not a valid host name or IP address")

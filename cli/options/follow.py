@@ -15,6 +15,10 @@ from pycluster.supervisor.directory.duties import FOLLOWER, describe_scope, scop
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import format_command
+lazy from pycluster.cdc.errors import ConfigurationError
+lazy from pycluster.cdc.options import parse_scope, parse_tables, read_dsn_file
+lazy from pycluster.client.errors import UsageError
+lazy from pycluster.client.patterns.freshness.subscription import DatabaseKeys
 
 FOLLOW_OPTIONS = (
     "--follow",
@@ -91,8 +95,6 @@ class FollowOptions:
             return self
         if self.dsn is not None:
             raise InputError("--follow and --follow-file cannot be combined; pass only one")
-        from pycluster.cdc.options import read_dsn_file
-
         if not (lines := read_dsn_file(file)):
             raise InputError(f"--follow-file {file} is empty; write the connection string into it")
         return attrs.evolve(self, dsn=lines[0], replicas=(*lines[1:], *self.replicas))
@@ -159,8 +161,6 @@ def _change_notes(path: Path, before: FollowerSettings | None, after: FollowerSe
     if after is None or after.name != before.name:
         forget = format_command(f"follow --forget {shlex.quote(before.name)}", path)
         return [f"if no other follower of {before.name} remains, run `{forget}` to clear the alerts"]
-    from pycluster.cdc.options import parse_tables
-
     kept, dropped = parse_tables(after.tables), []
     for table, columns in parse_tables(before.tables).items():
         if table not in kept:
@@ -180,9 +180,6 @@ def _change_notes(path: Path, before: FollowerSettings | None, after: FollowerSe
 
 def _check_scope(tables: tuple[str, ...], schemas: tuple[str, ...]) -> None:
     """Check the tables and schemas as `follow` does before it connects. Raises `InputError`."""
-    from pycluster.cdc.errors import ConfigurationError
-    from pycluster.cdc.options import parse_scope
-
     if not tables and not schemas:
         raise InputError(
             "--follow needs at least one --follow-table NAME[:COLUMN,...] or --follow-schema NAME"
@@ -196,10 +193,6 @@ def _check_scope(tables: tuple[str, ...], schemas: tuple[str, ...]) -> None:
 
 def _validated_name(dsn: str, name: str | None, replicas: tuple[str, ...]) -> str:
     """Check the connection strings as `follow` does, and return the name. Raises `InputError`."""
-    from pycluster.cdc.errors import ConfigurationError
-    from pycluster.client.errors import UsageError
-    from pycluster.client.patterns.freshness.subscription import DatabaseKeys
-
     try:
         from pycluster.cdc.dsn import Dsn
     except ImportError as exc:

@@ -1,9 +1,9 @@
 """A click command class that accepts Redis settings as options, like redis-server."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 import click
+lazy from click.shell_completion import CompletionItem
 
 from pycluster.cli.help_format import GroupedOptionsCommand
 from pycluster.cli.options.parser import (
@@ -17,9 +17,7 @@ from pycluster.runtime.secret_settings import is_secret_file_option, read_secret
 from pycluster.runtime.user_lines import USERS, user_line
 from pycluster.supervisor.configuration.settings import check_names, known_names
 from pycluster.supervisor.errors import InputError
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from pycluster.cli.options.config_file import read_config_file
 
 # The command's own options that take multiple values, as settings do.
 MULTI_VALUE_OPTIONS = frozenset({"bind"})
@@ -81,8 +79,6 @@ class SettingsCommand(GroupedOptionsCommand):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Return the options and settings that start with `incomplete`."""
-        from click.shell_completion import CompletionItem
-
         found = super().shell_complete(ctx, incomplete)
         if incomplete.startswith("--"):
             own = self._own_options(ctx)
@@ -108,9 +104,6 @@ def _merge_config_files(
     files = [option for option in given if option.name == "config"] if "config" in own else []
     if not files or any(option.name in HELP_OPTIONS for option in given):
         return [*given]
-    # Imported lazily, as few invocations use config files.
-    from pycluster.cli.options.config_file import read_config_file
-
     ctx.meta[USED_CONFIG_FILE_KEY] = True
     from_command_line = [option for option in given if option not in files]
     names = {option.name for option in from_command_line}

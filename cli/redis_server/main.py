@@ -6,6 +6,7 @@ from typing import NoReturn
 
 from pycluster.node._engine import REDIS_VERSION
 from pycluster.runtime.secret_settings import redact_command_line
+lazy from pycluster.cli.redis_server.start import start
 
 # Third-party test suites parse the version number and the first word.
 VERSION = f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits=64 build=pycluster"
@@ -34,7 +35,5 @@ def main(args: Sequence[str] | None = None) -> NoReturn:
     if args and args[0] in ("-h", "--help"):
         print(USAGE, end="")
         sys.exit(0)
-
-    from pycluster.cli.redis_server.start import start
 
     start(args)

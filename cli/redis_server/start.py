@@ -22,6 +22,7 @@ from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.escaping import escape_text
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
+lazy from pycluster.runtime.lifecycle.daemon import daemonize
 
 log = logging.getLogger(__name__)
 
@@ -150,8 +151,6 @@ def _start_logging(settings: dict[str, str], *, is_daemon: bool) -> Callable[[],
     except OSError as exc:
         _exit_with_config_error(f"Can't open the log file: {exc.strerror}")
     if is_daemon:
-        from pycluster.runtime.lifecycle.daemon import daemonize
-
         return daemonize(Path(), Path(os.devnull))
     return lambda: None
 

@@ -14,9 +14,20 @@ from pycluster.cli.options.common import directory_option
 from pycluster.runtime.secret_settings import client_password
 from pycluster.supervisor.directory.opening import open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
+lazy from pycluster.cli.shell.input import prompt_commands, read_commands
+lazy from pycluster.cli.shell.output import format_raw, format_readable
+lazy from pycluster.cli.shell.session import Session
+lazy from pycluster.client import Address
+lazy from pycluster.client.errors import ClusterError, UsageError
+lazy from pycluster.client.url import parse_url
+lazy from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
+lazy from pycluster.supervisor.directory.adoption import running_supervisor
+lazy from pycluster.supervisor.monitoring.connections import probe
+lazy from pycluster.supervisor.monitoring.connections.probe import Target, execute
+lazy from pycluster.transfer.endpoints import connect_endpoint, endpoints_by_port
+lazy from pycluster.transfer.errors import DisconnectedError, TransferError
 
 if TYPE_CHECKING:
-    from pycluster.cli.shell.session import Session
     from pycluster.supervisor.configuration.cluster_config import ClusterConfig
     from pycluster.supervisor.directory.layout import ClusterDirectory
     from pycluster.transfer.endpoints import Endpoint
@@ -92,12 +103,6 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
       pycluster cli --port 7001 INFO memory
       pycluster cli --url redis://cache.example:6379 < commands.txt
     """
-    from pycluster.cli.shell.session import Session
-    from pycluster.client import Address
-    from pycluster.client.errors import ClusterError
-    from pycluster.transfer.endpoints import connect_endpoint
-    from pycluster.transfer.errors import DisconnectedError, TransferError
-
     if url is None and " ".join(command).upper() in ("SCRIPT KILL", "FUNCTION KILL"):
         _kill_script(path, port, command)
         return
@@ -121,8 +126,6 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
 
 def _client_limit_error(host: str, port: int) -> str:
     """Return the refusal of a full server, which the client's pipelined handshake loses; or empty."""
-    from pycluster.supervisor.monitoring.connections.probe import Target, execute
-
     try:
         [reply] = execute(Target(host, port), [("PING",)])
     except OSError:
@@ -137,10 +140,6 @@ def _client_limit_error(host: str, port: int) -> str:
 
 def _run_commands(session: Session, command: tuple[str, ...], *, is_raw: bool) -> None:
     """Run `command`, or the commands on standard input if it is empty, and print the replies."""
-    from pycluster.cli.shell.input import prompt_commands, read_commands
-    from pycluster.cli.shell.output import format_raw, format_readable
-    from pycluster.client.errors import ClusterError
-
     is_interactive = not command and sys.stdin.isatty()
     commands: Iterator[list[bytes]]
     if command:
@@ -165,8 +164,6 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
     This bypasses the client, which cannot connect while a node answers CLUSTER SLOTS with BUSY.
     """
-    from pycluster.supervisor.monitoring.connections import probe
-
     _directory, config = open_running_cluster(path)
     target = config.ports[port].plain_port if port in config.ports else port
     plans = [plan for plan in config.nodes if target in (None, plan.port, plan.plain_port)]
@@ -188,9 +185,6 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
 def _local_endpoint(path: Path, port: int | None) -> tuple[Endpoint, tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
-    from pycluster.supervisor.monitoring.connections.probe import Target
-    from pycluster.transfer.endpoints import endpoints_by_port
-
     directory, config = open_running_cluster(path)
     endpoints = endpoints_by_port(path)
     if port is None:
@@ -214,9 +208,6 @@ def _local_endpoint(path: Path, port: int | None) -> tuple[Endpoint, tuple[str, 
 
 def _proxy_password(directory: ClusterDirectory, config: ClusterConfig, port: int) -> str | None:
     """Return the password for a local proxy port: REDISCLI_AUTH if it is set, otherwise the stored one."""
-    from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
-    from pycluster.supervisor.directory.adoption import running_supervisor
-
     password, stored = client_password(None), config.settings.get("requirepass")
     if password is not None or not stored:
         return password
@@ -235,9 +226,6 @@ def _proxy_password(directory: ClusterDirectory, config: ClusterConfig, port: in
 
 def url_endpoint(url: str) -> Endpoint:
     """Parse a `--url` value. Raises InputError."""
-    from pycluster.client.errors import UsageError
-    from pycluster.client.url import parse_url
-
     try:
         parsed = parse_url(url if "://" in url else f"redis://{url}")
     except UsageError as exc:

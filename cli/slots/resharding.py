@@ -31,6 +31,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.progress import create_progress
 from pycluster.supervisor.wording import format_mib, join_with_and, pluralize
+lazy from pycluster.cli.slots.migration import migrate, split_into_batches
 
 _COMPRESSION_RISK = "it can lose most of its keys if the values compress less well there"
 
@@ -160,8 +161,6 @@ class Resharding:
         self, shard: Shard, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage]
     ) -> None:
         """Raise `InputError` if a shard would exceed its limit even after evicting all that it can."""
-        from pycluster.cli.slots.migration import split_into_batches
-
         required = required_memory(shard, split_into_batches(transfers), self.shards, memory, self.keys)
         if required.total > (limit := memory[shard.shard_id].limit):
             raise InputError(
@@ -202,8 +201,6 @@ class Resharding:
             InputError: a target has too little memory or too few replicas, or a confirmation is missing.
             SupervisorError: some slots did not move.
         """
-        from pycluster.cli.slots.migration import migrate
-
         self.check_replicas(transfers)
         memory = self._measure_memory(transfers)
         limits = self._check_memory(transfers, memory, assume_yes=assume_yes)

@@ -5,6 +5,7 @@ measured load.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+lazy from fractions import Fraction
 
 import attrs
 from attrs.validators import ge
@@ -225,9 +226,6 @@ def _weighted_shares(
     """Divide `total` into integer shares by weight. When rounding, prefer to round up for shards that already
     hold more than their rounded-down quota.
     """
-    # Lazy import: `fractions` imports `decimal`, and nodes load this module only for its record types.
-    from fractions import Fraction
-
     weights = sum(Fraction(shard.weight) for shard in shards)
     if not weights:
         raise NoRecipientError("no remaining shard can receive the slots")

@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+lazy import ctypes
 
 # System calls that were added since Linux 5.1 have these numbers on x86-64, Arm, POWER, s390 and RISC-V.
 _SYS_PIDFD_SEND_SIGNAL = 424
@@ -49,8 +50,6 @@ def are_supported() -> bool:
 @functools.cache
 def _syscall() -> Callable[..., int]:
     """Return a function that makes a system call with integer arguments, and raises `OSError` if it fails."""
-    import ctypes
-
     function = ctypes.CDLL(None, use_errno=True).syscall
     function.restype = ctypes.c_long
 

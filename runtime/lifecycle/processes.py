@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import attrs
+lazy import trio
 
 from pycluster.runtime.lifecycle import pidfds
 
@@ -142,9 +143,6 @@ class ProcessIdentity:
 
     async def wait_for_exit(self) -> None:
         """Wait for the process to exit. It does not have to be a child."""
-        # Imported lazily: the CLI imports this module and does not need trio.
-        import trio
-
         while not HAS_PIDFDS:
             if not self.is_alive():
                 return

@@ -4,6 +4,7 @@ import re
 import sys
 from contextlib import suppress
 from pathlib import Path
+lazy from importlib.metadata import PackageNotFoundError, version
 
 PREVIOUS_RELEASE = "0.9.0"
 """The oldest release that can run in one cluster with this one. Releases 0.2.0 and 0.3.0 report 0.1.0."""
@@ -20,8 +21,6 @@ def _installed_version() -> str:
     # only the fallback for installations that are not from a wheel.
     if (found := _wheel_version()) is not None:
         return found
-    from importlib.metadata import PackageNotFoundError, version
-
     try:
         return version("pycluster")
     except PackageNotFoundError:

@@ -13,6 +13,8 @@ import struct
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
+lazy import grp
+lazy import hashlib
 
 from pycluster.runtime.sockets.listeners import BACKLOG
 
@@ -29,9 +31,6 @@ _UCRED_STRUCT = struct.Struct("3i")
 
 def socket_directory(directory: Path) -> Path:
     """Return the socket directory of the cluster in `directory`."""
-    # Imported here, because loading OpenSSL would delay the first reply of every server.
-    import hashlib
-
     digest = hashlib.sha256(os.fsencode(os.path.realpath(directory))).hexdigest()
     return SOCKET_BASE_DIRECTORY / f"pycluster-{digest[:DIRECTORY_HASH_DIGITS]}"
 
@@ -139,8 +138,6 @@ def group_id(name: str) -> int:
     """Resolve a group name or number to its ID. Raises OSError if the name is unknown."""
     if name.isdecimal():
         return int(name)
-
-    import grp
 
     try:
         return grp.getgrnam(name).gr_gid

@@ -12,12 +12,10 @@ import struct
 from array import array
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy import trio
 
 from pycluster.runtime.sockets.replaceable_socket import listening_privately
-
-if TYPE_CHECKING:
-    import trio
 
 log = logging.getLogger(__name__)
 
@@ -48,8 +46,6 @@ async def offer_sockets(path: Path, descriptors: Sequence[int]) -> None:
 
     Raises OSError if it cannot listen on `path`.
     """
-    # Imported lazily: the CLI imports this module and does not need trio.
-    import trio
 
     async def send(stream: trio.SocketStream) -> None:
         # The peer may have exited in the meantime.

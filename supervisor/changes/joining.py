@@ -6,8 +6,10 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Self
+lazy import ssl
 
 import attrs
+lazy import trio
 
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff, jittered
@@ -27,17 +29,37 @@ from pycluster.supervisor.configuration.port_records import read_ports
 from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, translate_file_errors
+lazy from pycluster.bus.peers.handshake import (
+    VERSION_CHARS_MAX,
+    InterruptedHandshakeError,
+    PeerError,
+    PeerIdentity,
+    PlaintextError,
+    release_problem,
+)
+lazy from pycluster.bus.peers.stream import call, call_as_guest, reason_of
+lazy from pycluster.bus.peers.tls import HostTls
+lazy from pycluster.cluster.consensus.persistent_state import initial_state
+lazy from pycluster.cluster.controller.replica_placement import primaries_to_replicate, replicable_shard_count
+lazy from pycluster.cluster.messages.failures import Failure, classify_failure
+lazy from pycluster.cluster.messages.join import (
+    ClusterInfoReply,
+    ClusterInfoRequest,
+    ClusterSecrets,
+    JoinReply,
+    JoinRequest,
+)
+lazy from pycluster.cluster.messages.local import MessageError, decode, encode
+lazy from pycluster.cluster.view import WILDCARD_HOSTS
+lazy from pycluster.runtime.frames import FrameError
+lazy from pycluster.runtime.own_certificate import passing_certificate
+lazy from pycluster.shared_state.initial_state import STATE_FILE_NAME
+lazy from pycluster.shared_state.state_file import StateFile
+lazy from pycluster.supervisor.directory.bus_state import to_planned_nodes
 
 if TYPE_CHECKING:
-    from pycluster.bus.peers.handshake import PeerIdentity
     from pycluster.cluster.map.cluster_map import ClusterMap
-    from pycluster.cluster.messages.join import (
-        ClusterInfoReply,
-        ClusterSecrets,
-        JoinReply,
-        JoinRequest,
-        NodeSlots,
-    )
+    from pycluster.cluster.messages.join import NodeSlots
 
 REPLY_TIMEOUT_S = 10
 JOIN_TIMEOUT_MS = 60_000
@@ -117,8 +139,8 @@ class JoiningHost:
     """
 
     target: JoinTarget
-    identity: PeerIdentity
-    cluster: ClusterInfoReply
+    identity: "PeerIdentity"  # noqa: UP037 - attrs would resolve the lazy import
+    cluster: "ClusterInfoReply"  # noqa: UP037
     is_address_detected: bool = False
 
     @classmethod
@@ -129,9 +151,6 @@ class JoiningHost:
             InputError: the cluster does not respond, the secret is wrong, or its hosts could not reach this
                 host.
         """
-        from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerIdentity
-        from pycluster.cluster.view import WILDCARD_HOSTS
-
         new_identity = PeerIdentity(host_id=clock.new_node_id(), version=VERSION[:VERSION_CHARS_MAX])
         target, cluster, secrets, local_host = discover_cluster(target, new_identity)
         if secrets is not None:
@@ -203,11 +222,6 @@ class JoiningHost:
         If `nodes` is None, there is one replica for each shard that can be replicated. With automatic
         placement, all nodes start as spares, and by default there are as many as on most other hosts.
         """
-        from pycluster.cluster.controller.replica_placement import (
-            primaries_to_replicate,
-            replicable_shard_count,
-        )
-
         cluster_map = self.cluster.cluster_map
         if cluster_map.placement.is_auto:
             nodes = primaries = max(_usual_node_count(cluster_map), primaries) if nodes is None else nodes
@@ -252,9 +266,6 @@ class JoiningHost:
         Raises:
             InputError: the cluster rejected this host, or did not decide in time.
         """
-        from pycluster.cluster.messages.join import JoinRequest
-        from pycluster.supervisor.directory.bus_state import to_planned_nodes
-
         request = JoinRequest(nodes=tuple(to_planned_nodes(config, config.nodes)), slots=tuple(slots))
         reply, secrets = self._send_with_retries(request, clock.monotonic_ms() + timeout_ms)
         if reply.cluster_map is None:
@@ -285,9 +296,6 @@ class JoiningHost:
             time.sleep(jittered(backoff.next_delay(), rng))
 
     def _send(self, peer: JoinTarget, request: JoinRequest) -> tuple[JoinReply, ClusterSecrets | None]:
-        from pycluster.cluster.messages.failures import Failure, classify_failure
-        from pycluster.cluster.messages.join import JoinReply
-
         request = attrs.evolve(request, contacted_address=peer.host)
         reply, secrets, _ = query_remote_bus(peer, self.identity, request, JoinReply)
         if classify_failure(reply.problem) in (Failure.NOT_COMMITTED, Failure.COORDINATOR_CHANGED):
@@ -310,10 +318,6 @@ def write_joined_state(
     Raises:
         SupervisorError: the directory cannot be written.
     """
-    from pycluster.cluster.consensus.persistent_state import initial_state
-    from pycluster.shared_state.initial_state import STATE_FILE_NAME
-    from pycluster.shared_state.state_file import StateFile
-
     with translate_file_errors(f"cannot write to {directory.path}"):
         StateFile(directory.path / STATE_FILE_NAME).save(initial_state(cluster_map, host_id))
     directory.write_config(config)
@@ -343,9 +347,6 @@ def query_cluster_info(
     peer: JoinTarget, identity: PeerIdentity | None = None
 ) -> tuple[ClusterInfoReply, ClusterSecrets | None, str]:
     """Fetch a cluster's description with `query_remote_bus`, by default under a new identity."""
-    from pycluster.bus.peers.handshake import PeerIdentity
-    from pycluster.cluster.messages.join import ClusterInfoReply, ClusterInfoRequest
-
     identity = identity or PeerIdentity(host_id=clock.new_node_id())
     return query_remote_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
 
@@ -360,22 +361,6 @@ def query_remote_bus[T](
     Raises:
         InputError: the peer does not respond, or is not a cluster bus.
     """
-    import ssl
-
-    import trio
-
-    from pycluster.bus.peers.handshake import (
-        InterruptedHandshakeError,
-        PeerError,
-        PlaintextError,
-        release_problem,
-    )
-    from pycluster.bus.peers.stream import call, call_as_guest, reason_of
-    from pycluster.bus.peers.tls import HostTls
-    from pycluster.cluster.messages.join import ClusterSecrets
-    from pycluster.cluster.messages.local import MessageError, decode, encode
-    from pycluster.runtime.frames import FrameError
-
     is_connected = False
 
     async def query() -> tuple[T, ClusterSecrets | None, str]:
@@ -420,6 +405,4 @@ def _tls_settings(peer: JoinTarget) -> AbstractContextManager[Mapping[str, str]]
     """Return a context manager that yields the TLS settings for the outgoing connection."""
     if not peer.makes_certificate:
         return nullcontext(peer.settings)
-    from pycluster.runtime.own_certificate import passing_certificate
-
     return passing_certificate(peer.secret)

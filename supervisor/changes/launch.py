@@ -49,6 +49,7 @@ from pycluster.supervisor.errors import (
 from pycluster.supervisor.hints import save_points_hint
 from pycluster.supervisor.processes.process import stop_all
 from pycluster.supervisor.wording import join_truncated
+lazy from pycluster.supervisor.changes.initial_persistence import start_initial_files
 
 if TYPE_CHECKING:
     from pycluster.supervisor.changes.initial_persistence import InitialFile
@@ -182,8 +183,6 @@ def _store_record(directory: ClusterDirectory, plan: Plan) -> None:
 def _update_adopted_processes(
     claim: DirectoryClaim, before: ClusterConfig, stale: Collection[str]
 ) -> DirectoryClaim:
-    from pycluster.supervisor.changes.initial_persistence import start_initial_files
-
     directory, config = claim.directory, claim.config
     if ack_replicas_delta(before, config) < 0 and (bus := adoption.running_bus(directory)) is not None:
         # Stop the bus so that its replacement loads the new settings. Nodes keep serving meanwhile.

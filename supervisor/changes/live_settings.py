@@ -46,6 +46,8 @@ from pycluster.supervisor.monitoring.connections.probe import (
     reply_to_dict,
 )
 from pycluster.supervisor.wording import group_by_problem, join_truncated
+lazy from pycluster.node.setting_facts import facts_by_name
+lazy from pycluster.node.settings.override_file import drop_overrides, read_overrides, update_password
 
 # The error text for a setting that is only read at startup.
 _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
@@ -167,8 +169,6 @@ def apply_to_running_nodes(
 
 def needs_restart(before: ClusterConfig, after: ClusterConfig, plan: NodePlan) -> bool:
     """Predict whether a running node must restart to apply `after`."""
-    from pycluster.node.setting_facts import facts_by_name
-
     names = changed_settings(before, after, plan).keys() - {USERS}
     is_live = all(facts_by_name()[name]["changes_live"] for name in names)
     return not is_live or _startup_inputs(before, plan) != _startup_inputs(after, plan)
@@ -309,8 +309,6 @@ def drop_node_overrides(
     """
     if not any((directory.node_directory(plan) / KEPT_NAME).exists() for plan in config.nodes):
         return {}
-    from pycluster.node.settings.override_file import drop_overrides, update_password
-
     dropped: dict[str, str] = {}
     for plan in config.nodes:
         given = settings_for(plan)
@@ -335,8 +333,6 @@ def users_saved_by_nodes(directory: ClusterDirectory, config: ClusterConfig) -> 
 
     Raises `InputError` or `OSError`.
     """
-    from pycluster.node.settings.override_file import read_overrides
-
     found: set[str] = set()
     for folder in map(directory.node_directory, config.nodes):
         try:

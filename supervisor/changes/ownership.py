@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
+lazy import ctypes
 
 import attrs
 
@@ -108,8 +109,6 @@ def switch_to_owner(directory: ClusterDirectory, needs: StartNeeds | None = None
             f"the cluster in {path} belongs to {name}, who {obstacle}, and root's files would lock that user "
             f"out; give {name} that permission, or stop the cluster and run `chown -R root {quoted}`"
         )
-    import ctypes
-
     os.setgroups(groups)
     os.setgid(gid)
     os.setuid(uid)

@@ -30,6 +30,8 @@ from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_sup
 from pycluster.supervisor.errors import HOST_CONFIG_NAME, ConflictError, InputError
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.supervisor_wait import wait_for_supervisor
+lazy from pycluster.supervisor.changes.checks.plan_impact import check_all_hosts
+lazy from pycluster.supervisor.changes.commit import commit
 
 ATTEMPTS_MAX, ATTEMPT_INTERVAL_S = 5, 0.1
 """Retry limits for a command that has lost a conflict, and plans again."""
@@ -71,8 +73,6 @@ def apply_options(
         confirm_impact(impact, assume_yes=assume_yes)
         if not is_running:
             return plan, launch(directory, plan, rebuild_state=rebuild_state, is_replacement=is_replacement)
-        from pycluster.supervisor.changes.commit import commit
-
         try:
             commit(directory, plan)
         except KeyboardInterrupt:
@@ -128,9 +128,6 @@ def check_plan(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
         warnings, impact = check_host(directory, plan), Impact()
     affects_data = plan.result != plan.before or COMPRESSION_SETTING in plan.options.settings
     if plan.seen.joiner or (plan.seen.config and affects_data):
-        # Imported lazily to keep a start without changes fast.
-        from pycluster.supervisor.changes.checks.plan_impact import check_all_hosts
-
         plan, impact = check_all_hosts(directory, plan)
     return plan, attrs.evolve(impact, notes=[*plan.notes, *plan.kept, *warnings, *impact.notes])
 

@@ -5,6 +5,7 @@ import os
 from pycluster.supervisor.configuration.cgroups import memory_limit_bytes
 from pycluster.supervisor.configuration.settings import normalize_units
 from pycluster.supervisor.errors import InputError
+lazy from pycluster.node._engine import read_setting
 
 POLICY_SETTING = "maxmemory-policy"
 PROTECT_SETTING = "eviction-protect"
@@ -69,9 +70,6 @@ def is_cache_policy(policy: str) -> bool:
 
 def parse_size(maxmemory: str) -> int:
     """Convert a `maxmemory` value to bytes; 0 means no limit."""
-    # Imported lazily to keep startup fast; most commands do not need it.
-    from pycluster.node._engine import read_setting
-
     return int(read_setting("maxmemory", maxmemory))
 
 

@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, contextmanager
-from typing import TYPE_CHECKING
+lazy import hashlib
 
 from pycluster.runtime.parsing.units import QUANTITY_PATTERN
 from pycluster.runtime.redis_conf import split_args
@@ -12,9 +12,10 @@ from pycluster.runtime.user_lines import USERS, each_line, user_line
 from pycluster.supervisor.configuration.users import removed_users
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated
-
-if TYPE_CHECKING:
-    from pycluster.node._engine import Engine
+lazy from pycluster.node._engine import Engine, EngineError
+lazy from pycluster.node.acl_file import load_acl_file
+lazy from pycluster.node.setting_facts import facts_by_name
+lazy from pycluster.node.settings.units import to_engine_units
 
 # Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000.
 SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
@@ -42,10 +43,6 @@ def trial_engine(settings: Mapping[str, str], *, member: bool = False) -> Iterat
     Raises:
         InputError: the engine rejects the settings, or a call inside the block.
     """
-    # Imported lazily, because most commands do not need the engine.
-    from pycluster.node._engine import Engine, EngineError
-    from pycluster.node.acl_file import load_acl_file
-
     try:
         with closing(Engine(config=dict(settings), member=member)) as engine:
             load_acl_file(engine)
@@ -56,8 +53,6 @@ def trial_engine(settings: Mapping[str, str], *, member: bool = False) -> Iterat
 
 def setting_default(name: str) -> str:
     """Return the engine's default value for a setting."""
-    from pycluster.node.setting_facts import facts_by_name
-
     return facts_by_name()[name]["default"]
 
 
@@ -94,9 +89,6 @@ def merge_partial_settings(before: Mapping[str, str], given: Mapping[str, str]) 
 def _normalize_value(name: str, value: str) -> str:
     if QUANTITY_PATTERN.search(value) is None:
         return value
-    # Imported lazily, because most commands do not need the engine.
-    from pycluster.node.settings.units import to_engine_units
-
     try:
         return to_engine_units(name, value)
     except ValueError as exc:
@@ -128,9 +120,6 @@ def hash_password_rule(rule: str) -> str:
     sign = {">": "#", "<": "!"}.get(rule[:1])
     if sign is None:
         return rule
-    # Imported lazily to keep startup fast; most commands do not need it.
-    import hashlib
-
     return sign + hashlib.sha256(rule[1:].encode("utf-8", "surrogateescape")).hexdigest()
 
 

@@ -2,6 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Container
+lazy from hashlib import sha256
 
 import attrs
 
@@ -26,8 +27,5 @@ class Supplies:
 
     def id_source(self, purpose: str) -> Callable[[], str]:
         """Return a function that returns another id at each call. Each `purpose` has different ids."""
-        # Imported lazily to keep startup fast; most commands create no ids.
-        from hashlib import sha256
-
         numbers = itertools.count()
         return lambda: sha256(f"{self.seed} {purpose} {next(numbers)}".encode()).hexdigest()[:40]

@@ -2,14 +2,12 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pycluster.runtime import clock
 from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS, PER_HOST_SETTINGS
 from pycluster.supervisor.errors import InputError
-
-if TYPE_CHECKING:
-    from pycluster.runtime.certificates import TlsFiles
+lazy from pycluster.runtime.certificate_chains import read_chains
+lazy from pycluster.runtime.certificates import CertificateError, TlsFiles
 
 TLS_FILE_SETTINGS = tuple(name for name in PATH_SETTINGS if name in HOST_LINK_SETTINGS)
 
@@ -68,9 +66,6 @@ def check_tls(
 
 
 def _check_certificate(settings: Mapping[str, str], *, between_hosts: bool, is_new: bool) -> list[str]:
-    # Imported lazily to keep startup fast; most commands do not need it.
-    from pycluster.runtime.certificates import CertificateError, TlsFiles
-
     try:
         files, now_s = TlsFiles.of(settings), clock.unix_ms() / 1_000
         assert files is not None, "the caller checked that a certificate is configured"
@@ -87,9 +82,6 @@ def _check_certificate(settings: Mapping[str, str], *, between_hosts: bool, is_n
 
 def _authority_warnings(files: TlsFiles, now_s: float) -> list[str]:
     """Warn of expiring CAs. They never prevent a start, because peers may build another chain."""
-    from pycluster.runtime.certificate_chains import read_chains
-    from pycluster.runtime.certificates import CertificateError
-
     try:
         authorities = read_chains(files).authorities_in_use(now_s)
     except CertificateError as exc:

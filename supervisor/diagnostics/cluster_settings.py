@@ -28,6 +28,7 @@ from pycluster.supervisor.monitoring.collector import query_nodes
 from pycluster.supervisor.monitoring.connections.exchange import Query
 from pycluster.supervisor.monitoring.connections.probe import reply_to_dict
 from pycluster.supervisor.monitoring.sample import locate_node
+lazy from pycluster.node._engine import read_setting
 
 REDACTED_VALUE = "(hidden)"
 
@@ -121,8 +122,6 @@ def redact(name: str, value: str) -> str:
 
 def _normalize(name: str, value: str) -> str:
     """Normalize a value as CONFIG GET would. A value that this version cannot parse is returned unchanged."""
-    from pycluster.node._engine import read_setting
-
     try:
         return read_setting(name, value)
     except LookupError, ValueError:

@@ -18,11 +18,25 @@ from pycluster.supervisor.errors import (
     translate_file_errors,
 )
 from pycluster.supervisor.hints import format_command
+lazy from pycluster.cluster.consensus.recovery import state_without_lost_hosts
+lazy from pycluster.cluster.map.cluster_settings import ClusterSetting
+lazy from pycluster.cluster.plan import PlanError, PlannedNode
+lazy from pycluster.shared_state import initial_state
+lazy from pycluster.shared_state.initial_state import (
+    STATE_FILE_NAME,
+    MultiHostClusterError,
+    NoSavedViewError,
+    create_state,
+    rebuild_state,
+)
+lazy from pycluster.shared_state.lease_page import read_page
+lazy from pycluster.shared_state.state_file import load
+lazy from pycluster.shared_state.state_format import StateFileError
+lazy from pycluster.shared_state.view_file import saved_map_version
 
 if TYPE_CHECKING:
     from pycluster.cluster.consensus.persistent_state import PersistentState
     from pycluster.cluster.map.cluster_map import ClusterMap
-    from pycluster.cluster.plan import PlannedNode
 
 
 def write_initial_state(
@@ -33,8 +47,6 @@ def write_initial_state(
     Raises:
         SupervisorError: the directory cannot be written.
     """
-    from pycluster.shared_state.initial_state import create_state
-
     with translate_file_errors(f"cannot write to {directory.path}"):
         nodes = to_planned_nodes(config, config.nodes)
         create_state(
@@ -58,14 +70,6 @@ def prepare_state(directory: ClusterDirectory, config: ClusterConfig, *, rebuild
         InputError: the state file is missing, corrupt or stale, and `rebuild` is not set.
         SupervisorError: the state file cannot be written.
     """
-    from pycluster.cluster.map.cluster_settings import ClusterSetting
-    from pycluster.shared_state.initial_state import (
-        STATE_FILE_NAME,
-        MultiHostClusterError,
-        NoSavedViewError,
-        rebuild_state,
-    )
-
     path = directory.path / STATE_FILE_NAME
     try:
         problem = state_file_problem(directory, config)
@@ -114,8 +118,6 @@ def check_state(directory: ClusterDirectory, config: ClusterConfig) -> None:
         StartError: the bus must not start from the file.
         OSError: the file cannot be read or written.
     """
-    from pycluster.shared_state.initial_state import STATE_FILE_NAME
-
     if problem := state_file_problem(directory, config):
         command = format_command("doctor", directory.path)
         raise StartError(f"{directory.path / STATE_FILE_NAME} {problem}; run `{command}` for the fix")
@@ -131,11 +133,6 @@ def state_file_problem(directory: ClusterDirectory, config: ClusterConfig) -> st
     Raises:
         OSError: the state file cannot be read or written.
     """
-    from pycluster.shared_state.initial_state import STATE_FILE_NAME
-    from pycluster.shared_state.state_file import load
-    from pycluster.shared_state.state_format import StateFileError
-    from pycluster.shared_state.view_file import saved_map_version
-
     path = directory.path / STATE_FILE_NAME
     settings_version = max((each.version for each in config.common.values()), default=0)
     try:
@@ -175,10 +172,6 @@ def add_members(directory: ClusterDirectory, config: ClusterConfig) -> None:
     Raises:
         StartError: the state file cannot be read or written.
     """
-    from pycluster.cluster.plan import PlanError
-    from pycluster.shared_state import initial_state
-    from pycluster.shared_state.state_format import StateFileError
-
     try:
         initial_state.add_members(directory.path, to_planned_nodes(config, config.active_nodes))
     except (OSError, PlanError, StateFileError) as exc:
@@ -213,8 +206,6 @@ def lease_error(directory: ClusterDirectory) -> str | None:
     Raises:
         OSError: the lease page cannot be read.
     """
-    from pycluster.shared_state.lease_page import read_page
-
     until_ms, text = read_page(directory.path)
     return text if until_ms is not None and until_ms <= clock.boottime_ms() else None
 
@@ -244,11 +235,6 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
     Raises:
         StartError: the state file cannot be read or written.
     """
-    from pycluster.cluster.consensus.recovery import state_without_lost_hosts
-    from pycluster.shared_state.initial_state import STATE_FILE_NAME
-    from pycluster.shared_state.state_file import load
-    from pycluster.shared_state.state_format import StateFileError
-
     path = directory.path / STATE_FILE_NAME
     try:
         state_file, state = load(path)
@@ -259,8 +245,6 @@ def recover_state(directory: ClusterDirectory, lost: Collection[str]) -> None:
 
 def to_planned_nodes(config: ClusterConfig, plans: Iterable[NodePlan]) -> list[PlannedNode]:
     """Convert node plans to the type that the bus expects."""
-    from pycluster.cluster.plan import PlannedNode
-
     return [
         PlannedNode(
             node_id=plan.node_id,
@@ -305,10 +289,6 @@ def load_cluster_map(directory: ClusterDirectory) -> ClusterMap:
 
 def load_persistent_state(directory: ClusterDirectory) -> PersistentState:
     """Read the persistent state of this host's bus. Raises `SupervisorError`."""
-    from pycluster.shared_state.initial_state import STATE_FILE_NAME
-    from pycluster.shared_state.state_file import load
-    from pycluster.shared_state.state_format import StateFileError
-
     try:
         _state_file, state = load(directory.path / STATE_FILE_NAME)
     except (OSError, StateFileError) as exc:

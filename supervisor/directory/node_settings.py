@@ -19,6 +19,7 @@ from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.resolver import resolve_shard
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError
+lazy from pycluster.node.settings.override_file import read_overrides
 
 _MIB = 1 << 20
 
@@ -53,8 +54,6 @@ def settings_at_startup(directory: ClusterDirectory, config: ClusterConfig, plan
 
     Raises `ConfigFileError` or `OSError`.
     """
-    from pycluster.node.settings.override_file import read_overrides
-
     return resolve_node(
         shard_settings(config, plan.plain_port), read_overrides(directory.node_directory(plan))
     )

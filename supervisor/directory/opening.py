@@ -5,17 +5,17 @@ from typing import TYPE_CHECKING
 
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
+lazy from pycluster.supervisor.directory import adoption
+lazy from pycluster.supervisor.directory.layout import ClusterDirectory
+lazy from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
 
 # Imported only for types: commands without a cluster, such as `node`, do not load its modules.
 if TYPE_CHECKING:
     from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-    from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
 def open_running_cluster(path: Path) -> tuple[ClusterDirectory, ClusterConfig]:
     """Load the cluster in a directory. Raises `SupervisorError` if none of its nodes is running."""
-    from pycluster.supervisor.directory import adoption
-
     directory, config = open_cluster(path)
     if config.nodes and not adoption.running_nodes(directory, config):
         raise SupervisorError(describe_no_running_node(directory, path))
@@ -24,8 +24,6 @@ def open_running_cluster(path: Path) -> tuple[ClusterDirectory, ClusterConfig]:
 
 def describe_no_running_node(directory: ClusterDirectory, path: Path) -> str:
     """Describe a cluster without a running local node, and the fix. `path` is the directory as given."""
-    from pycluster.supervisor.directory import adoption
-
     up = format_command("up", path)
     if adoption.running_supervisor(directory) is None:
         return f"this cluster is not running; start it with `{up}`"
@@ -40,9 +38,6 @@ def open_cluster(path: Path) -> tuple[ClusterDirectory, ClusterConfig]:
 
     If `restart --rolling` is replacing the supervisor, this waits for the new one.
     """
-    from pycluster.supervisor.directory.layout import ClusterDirectory
-    from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
-
     directory = ClusterDirectory(path)
     wait_for_new_supervisor(directory)
     config = directory.load_config()

@@ -2,10 +2,13 @@
 
 from pathlib import Path
 
+lazy from cryptography import x509
+
 from pycluster.runtime import clock
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import translate_file_errors
+lazy from pycluster.runtime.own_certificate import OwnCertificate
 
 
 def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> None:
@@ -16,9 +19,6 @@ def ensure_certificate(directory: ClusterDirectory, config: ClusterConfig) -> No
     """
     if not config.makes_certificates:
         return
-    # Imported lazily to keep startup fast; most clusters do not need it.
-    from pycluster.runtime.own_certificate import OwnCertificate
-
     certificate = OwnCertificate(
         folder=directory.certificate_dir, secret=config.bus_secret, names=config.certificate_names
     )
@@ -30,7 +30,5 @@ def authority_id(config: ClusterConfig) -> str:
     """Return the key identifier of the generated CA, "external" for other certificates, or "" without TLS."""
     if not config.makes_certificates:
         return "external" if config.settings.get("tls-cert-file") else ""
-    from cryptography import x509
-
     certificate = x509.load_pem_x509_certificate(Path(config.settings["tls-ca-cert-file"]).read_bytes())
     return x509.SubjectKeyIdentifier.from_public_key(certificate.public_key()).digest.hex()

@@ -2,14 +2,14 @@
 
 from pathlib import Path
 
+lazy import psutil
+
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
 
 def is_listening(process: ProcessIdentity, port: int, *, user: int) -> bool:
     """True if this process runs as `user` and listens on the local `port`."""
-    import psutil
-
     try:
         found = psutil.Process(process.pid)
         listeners = [each for each in found.net_connections("tcp") if each.status == psutil.CONN_LISTEN]
@@ -23,9 +23,6 @@ def port_owner_suffix(port: int) -> str:
     """Return the ` by PROCESS` suffix for a "port in use" error, or an empty string if the process is
     unknown.
     """
-    # Imported lazily: ports are usually free.
-    import psutil
-
     try:
         pids = {
             each.pid

@@ -11,6 +11,9 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 import attrs
+lazy from rich.live import Live
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from pycluster.runtime import clock
 from pycluster.runtime.reporting.line_queue import LineQueue
@@ -19,10 +22,9 @@ from pycluster.supervisor.monitoring.report.capacity import describe_memory
 from pycluster.supervisor.monitoring.report.connection_help import Credentials, connection_instructions
 from pycluster.supervisor.monitoring.report.report import SERVING, ClusterReport, NodeReport
 from pycluster.supervisor.monitoring.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
+lazy from pycluster.supervisor.terminal import Terminal
 
 if TYPE_CHECKING:
-    from rich.table import Table
-
     from pycluster.supervisor.runner.children import Child, ChildEvent
 
 STATE_STYLES = {SERVING: "green", "starting": "yellow", "loading": "yellow", "restarting": "yellow"}
@@ -210,10 +212,6 @@ class LiveDisplay(Display):
 
     def __init__(self, options: DisplayOptions) -> None:
         super().__init__(options)
-        from rich.live import Live
-
-        from pycluster.supervisor.terminal import Terminal
-
         # Refresh on events instead of from a thread, so that nothing runs concurrently with the event loop.
         self._live = Live(console=Terminal(), auto_refresh=False)
         self._live.start()
@@ -244,9 +242,6 @@ def describe_event(child: Child, event: ChildEvent) -> str:
 
 def rich_table(report: ClusterReport, *, width: int) -> Table:
     """Build the node table for a terminal of this width."""
-    from rich.table import Table
-    from rich.text import Text
-
     # Without edge padding or overflowing titles, the table is as wide as the one in `status`.
     table = Table(box=None, header_style="bold", pad_edge=False)
     columns = fit_columns(COLUMNS, report.nodes, width=width)

@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from pathlib import Path
 
+lazy import trio
+
 from pycluster.runtime.lifecycle.daemon import daemonize
 from pycluster.runtime.lifecycle.loaded_code import import_now
 from pycluster.runtime.lifecycle.pid_file import pid_file
@@ -19,6 +21,9 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.runner.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated
+lazy from pycluster.supervisor.directory.formats import pid_record
+lazy from pycluster.supervisor.processes.forker import ForkServerProcess
+lazy from pycluster.supervisor.runner.run import SupervisorRun
 
 DEFERRED_MODULES = (
     "bus.peers.stream",
@@ -83,8 +88,6 @@ def _serve(
     lifeline: int | None,
     own_pid_file: str,
 ) -> None:
-    from pycluster.supervisor.processes.forker import ForkServerProcess
-
     directory, config = claimed.directory, claimed.config
     sockets = PlainSockets()
     sockets.open(directory, config)
@@ -92,13 +95,7 @@ def _serve(
     # its own.
     fork_server = ForkServerProcess(directory.supervisor_log)
 
-    from pycluster.supervisor.directory.formats import pid_record
-
     claimed.lock.write(pid_record())
-
-    import trio
-
-    from pycluster.supervisor.runner.run import SupervisorRun
 
     import_now(*DEFERRED_MODULES)
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)

@@ -43,6 +43,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.runner.children import Child
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.wording import group_by_problem
+lazy from pycluster.node.settings.override_file import update_users
 
 log = logging.getLogger(__name__)
 
@@ -259,8 +260,6 @@ class SettingsSync:
 
     def _drop_node_overrides(self, after: ClusterConfig, names: Collection[str]) -> None:
         """Remove the per-node overrides that nodes have saved for their next start."""
-        from pycluster.node.settings.override_file import update_users
-
         settings = [name for name in names if not name.startswith(USER_SETTING_PREFIX)]
         drop_node_overrides(
             self._tree.directory,

@@ -23,6 +23,7 @@ from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.report.report import ClusterReport, NodeReport
 from pycluster.supervisor.processes.lifeline import last_error_line, start_with_lifeline
 from pycluster.supervisor.testing.port_retries import PortRetries
+lazy from pycluster.supervisor.processes.shutdown.host import stop_cluster
 
 # Longer than the supervisor's own startup timeout for any number of nodes, so that the supervisor's error is
 # reported.
@@ -362,8 +363,6 @@ def _port_args(option: str, port: int | None, suffix: str) -> tuple[str, ...]:
 
 
 def _stop_cluster_processes(directory: ClusterDirectory) -> None:
-    from pycluster.supervisor.processes.shutdown.host import stop_cluster
-
     config = directory.load_config()
     if config is not None:
         stop_cluster(directory, config)

@@ -28,7 +28,6 @@ LAZY_IMPORTS = (
     "pycluster.supervisor.runner.run",
     "pycluster.supervisor.runner.display",
     "pycluster.node.standalone.main",
-    "pycluster.node.member.preparation",
     "pycluster.cli.shell.session",
     "pycluster.supervisor.changes.commit",
     "pycluster.supervisor.changes.checks.plan_impact",

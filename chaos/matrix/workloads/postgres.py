@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import attrs
+lazy import psycopg
 
 from pycluster.chaos.matrix.deployments import LOSSY
 from pycluster.chaos.matrix.invariants import BoundedStaleness, ViolationError
@@ -194,8 +195,6 @@ class FollowedRows(Workload):
 
     def _execute(self, statement: str) -> int:
         """Run a statement on this thread's connection. Return its value, or 0 if it has none."""
-        import psycopg
-
         try:
             connection: Any = getattr(self._connections, "current", None)
             if connection is None or connection.closed:

@@ -8,6 +8,9 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, translate_file_errors
 from pycluster.supervisor.hints import format_command
+lazy from pycluster.node._engine import check_rdb
+lazy from pycluster.node.obsolete_files import is_moved_aside
+lazy from pycluster.supervisor.monitoring.collector import probe_nodes
 
 # The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
@@ -32,11 +35,6 @@ def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: C
 def _check_nodes(
     directory: ClusterDirectory, before: ClusterConfig, plans: Sequence[NodePlan], count: int
 ) -> None:
-    # Imported lazily, which keeps the node queries out of a witness's memory.
-    from pycluster.node._engine import check_rdb
-    from pycluster.node.obsolete_files import is_moved_aside
-    from pycluster.supervisor.monitoring.collector import probe_nodes
-
     alive = adoption.running_nodes(directory, before) if plans else {}
     running_plans = [plan for plan in plans if plan.node_id in alive]
     for plan, reply in zip(running_plans, probe_nodes(before, running_plans), strict=True):

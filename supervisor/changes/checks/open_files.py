@@ -7,6 +7,7 @@ import attrs
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.connections.proxy_control import query_proxy_stats
+lazy from pycluster.node._engine import node_clients_max, node_file_limit, relay_clients_max
 
 
 @attrs.frozen
@@ -25,9 +26,6 @@ def forwarder_capacities(directory: ClusterDirectory, config: ClusterConfig) -> 
     if clients := next((each["clients_max"] for each in stats.values()), None):
         capacities.append(ClientCapacity("the proxy", clients, len(stats)))
     if config.bus_port and config.shared_ports:
-        # Imported lazily: most commands do not need the engine.
-        from pycluster.node._engine import relay_clients_max
-
         _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         capacities.append(ClientCapacity("the relay", relay_clients_max(hard), len(config.shared_ports)))
     return capacities
@@ -35,8 +33,6 @@ def forwarder_capacities(directory: ClusterDirectory, config: ClusterConfig) -> 
 
 def max_clients_for_fd_limit(pid: int, wanted: int) -> int:
     """Return how many clients a node's open file limit allows, up to `wanted`."""
-    from pycluster.node._engine import node_clients_max, node_file_limit
-
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     if hard == resource.RLIM_INFINITY or hard >= node_file_limit(wanted):
         return wanted

@@ -31,6 +31,7 @@ from pycluster.supervisor.diagnostics.decompression import (
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import UnresponsiveHostsError
 from pycluster.supervisor.wording import join_with_and
+lazy from pycluster.runtime.own_certificate import passing_certificate
 
 
 def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impact]:
@@ -106,9 +107,6 @@ def _predict_join(config: ClusterConfig, cluster_map: ClusterMap) -> Impact:
     """Predict the effect of a joining host's replicas. Its generated certificate does not exist yet."""
     if not config.makes_certificates:
         return predict_new_replicas(config, config.nodes, cluster_map)
-    # Imported lazily to keep startup fast.
-    from pycluster.runtime.own_certificate import passing_certificate
-
     with passing_certificate(config.bus_secret) as files:
         config = attrs.evolve(config, settings={**config.settings, **files})
         return predict_new_replicas(config, config.nodes, cluster_map)

@@ -38,6 +38,7 @@ from pycluster.supervisor.errors import InputError, InvalidChangeError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently, reply_to_dict
 from pycluster.supervisor.wording import group_by_problem
+lazy from pycluster.node.setting_facts import facts_by_name
 
 MAXCLIENTS = "maxclients"
 _CLUSTER_MANAGED_SETTINGS = {
@@ -106,8 +107,6 @@ def _is_setting(name: str) -> bool:
 
 def _check_port_entries(directory: ClusterDirectory, after: ClusterConfig, given: Mapping[str, str]) -> None:
     """Raise `InputError` if the nodes behind a port cannot keep the settings that a client has given them."""
-    from pycluster.node.setting_facts import facts_by_name
-
     entries = port_entries(given)
     for _port, name in entries:
         if name not in facts_by_name():
@@ -187,8 +186,6 @@ def lowers_maxmemory(before: ClusterConfig, after: ClusterConfig, plan: NodePlan
 
 def cluster_wide_restriction(name: str) -> str:
     """Return why a setting cannot be changed cluster-wide at runtime, or an empty string if it can."""
-    from pycluster.node.setting_facts import facts_by_name
-
     if name == "aclfile":
         return "this is a per-host setting; run `up --aclfile FILE` on each host"
     if name in _CLUSTER_MANAGED_SETTINGS:

@@ -9,6 +9,7 @@ from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import file_error
+lazy from pycluster.node.settings.override_file import drop_overrides, read_overrides, save
 
 log = logging.getLogger(__name__)
 
@@ -24,8 +25,6 @@ def migrate_compression(directory: ClusterDirectory, config: ClusterConfig) -> N
         markers = list(folder.glob(f"*.{COMPRESSION_SETTING}"))
         if not (markers or (folder / KEPT_NAME).exists()):
             continue
-        from pycluster.node.settings.override_file import drop_overrides, read_overrides, save
-
         try:
             if is_compression_on(effective_settings(config, plan)):
                 if not is_compression_on(read_overrides(folder)):

@@ -5,17 +5,13 @@ An exchange raises `OSError` for any transport failure, including a reply that i
 
 import socket
 from collections.abc import Callable, Generator, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 import attrs
 import hiredis
+lazy import trio
 
 from pycluster.runtime.member_login import WRONG_SECRET_MESSAGE, Args, new_login
 from pycluster.runtime.parsing.info import PARSE_ERRORS
-
-if TYPE_CHECKING:
-    import trio
-
 
 type Exchange[T] = Generator[bytes, bytes, T]
 """A generator that yields bytes to send (possibly none), is sent the next received bytes, and returns `T`."""
@@ -115,8 +111,6 @@ def log_in_blocking(connection: socket.socket, secret: str) -> None:
 
 async def run_exchange[T](stream: trio.abc.Stream, exchange: Exchange[T]) -> T:
     """Run an exchange on a trio stream and return its result. Raises `OSError`."""
-    import trio
-
     try:
         to_send = next(exchange)
         while True:

@@ -3,9 +3,10 @@
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 import attrs
+lazy import trio
 
 from pycluster.runtime.bind import connect_host
 from pycluster.runtime.member_login import INTERNAL_USER
@@ -19,12 +20,7 @@ from pycluster.supervisor.monitoring.connections.exchange import (
     request_replies,
     run_exchange_blocking,
 )
-
-if TYPE_CHECKING:
-    import trio
-
-    from pycluster.runtime.certificates import TlsFiles
-
+lazy from pycluster.runtime.certificates import TlsFiles
 
 # A node that does not reply within this time is busy or suspended.
 PROBE_TIMEOUT_S = 2.0
@@ -46,7 +42,7 @@ class Target:
     port: int
     is_plain: bool = False
     secret: str = attrs.field(default="", repr=False)
-    tls: TlsFiles | None = None
+    tls: "TlsFiles | None" = None  # noqa: UP037 - attrs would resolve the lazy import
 
     @classmethod
     def from_bind(cls, bind: str, port: int) -> Self:
@@ -78,8 +74,6 @@ class Target:
 
     async def open_stream(self) -> trio.abc.Stream:
         """Async version of `connect`, without a timeout."""
-        import trio
-
         try:
             context = None if self.tls is None else self.tls.context(server_side=False)
         except ValueError as exc:
@@ -92,9 +86,6 @@ class Target:
 def _tls_between_hosts(config: ClusterConfig) -> TlsFiles | None:
     if not config.settings.get("tls-cert-file"):
         return None
-    # Imported lazily to keep startup fast; most clusters do not need it.
-    from pycluster.runtime.certificates import TlsFiles
-
     return TlsFiles.between_hosts(config.settings)
 
 

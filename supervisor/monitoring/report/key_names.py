@@ -1,5 +1,7 @@
 """Formats key names, which are arbitrary bytes, for display."""
 
+lazy from rich.cells import cell_len, set_cell_size
+
 
 def format_key(name: str, *, width: int | None = None) -> str:
     """Format a key name unambiguously on one line.
@@ -15,8 +17,6 @@ def format_key(name: str, *, width: int | None = None) -> str:
     text = "".join(map(_escape_character, name[: None if width is None else width + 1]))
     if width is None:
         return text
-    from rich.cells import cell_len, set_cell_size
-
     # East Asian characters are two cells wide.
     return text if cell_len(text) <= width else f"{set_cell_size(text, width - 1)}…"
 

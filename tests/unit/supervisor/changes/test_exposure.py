@@ -112,7 +112,7 @@ def test_standalone_node_also_warns_about_public_bind(
     bind: str, warns: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("pycluster.runtime.reporting.logs.setup", lambda *_, **__: None)
-    monkeypatch.setattr("pycluster.node.standalone.main.run_standalone", lambda _spec: True)
+    monkeypatch.setattr("pycluster.cli.commands.node.run_standalone", lambda _spec: True)
     node.main(["--bind", bind], standalone_mode=False)
     assert ("without a password; set one with --requirepass-file FILE" in caplog.text) is warns
 

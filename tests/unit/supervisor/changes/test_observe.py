@@ -8,7 +8,7 @@ import pytest
 from unit.supervisor.port_options import port_options
 
 from pycluster.runtime.redis_conf import KEPT_NAME
-from pycluster.supervisor.changes import commit, procedure
+from pycluster.supervisor.changes import procedure
 from pycluster.supervisor.changes.checks.plan_impact import check_all_hosts
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -55,7 +55,7 @@ def test_interrupted_change_reports_that_it_may_continue(
 ) -> None:
     monkeypatch.setattr(procedure, "has_supervisor", lambda _: True)
     monkeypatch.setattr(procedure, "check_plan", lambda _, plan: (plan, Impact()))
-    monkeypatch.setattr(commit, "commit", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(procedure, "commit", Mock(side_effect=KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
         procedure.apply_options(directory, UpOptions(), allow_running=True)
     assert "may still apply" in capsys.readouterr().err

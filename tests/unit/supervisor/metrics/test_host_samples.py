@@ -6,7 +6,6 @@ from unittest.mock import Mock
 import pytest
 
 from pycluster.cluster.map.cluster_map import HostRecord
-from pycluster.shared_state import lease_page
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.cluster_samples import add_host_metrics
 from pycluster.supervisor.metrics.exposition import MetricsPage
@@ -23,7 +22,9 @@ def test_lost_hosts_and_an_expired_lease_are_reported(tmp_path, monkeypatch, lea
     ]
     state = SimpleNamespace(committed_map=SimpleNamespace(hosts=hosts, version=1))
     monkeypatch.setattr(host, "load_persistent_state", lambda _directory: state)
-    monkeypatch.setattr(lease_page, "read_page", lambda _path: (lease_until_ms, ""))
+    monkeypatch.setattr(
+        "pycluster.supervisor.directory.bus_state.read_page", lambda _path: (lease_until_ms, "")
+    )
     page = MetricsPage()
     add_host_metrics(page.series(), host.HostState(ClusterDirectory(tmp_path), Mock()))
     assert [line for line in page.encode().decode().splitlines() if not line.startswith("#")] == [
