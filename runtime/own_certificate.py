@@ -95,7 +95,6 @@ class OwnCertificate:
         return frozenset(_normalize_name(name) for name in names if is_certifiable(name))
 
     def _issue(self, now_ms: int) -> None:
-        # Imported lazily: it is slow to load and only needed once a month.
         authority = self._load_or_create_ca()
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
         try:

@@ -6,7 +6,7 @@ stay shared copy-on-write. The fork server must therefore stay single-threaded a
 loop and imports neither the command line nor the client.
 
 It loads all code of its children at its start, because an upgrade may replace the files afterwards. The
-exception is the metrics process; see `_run_metrics`.
+exceptions are the metrics process and the bus's cryptographic libraries; see `_run_metrics` and `_run_bus`.
 
 Its only peer is the supervisor, with which it exchanges frames over a socket pair. It exits when the
 supervisor does, and leaves its children running for the next supervisor to adopt.
@@ -23,7 +23,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pycluster.runtime.lifecycle.loaded_code import loaded_code_fingerprint
+from pycluster.runtime.lifecycle.loaded_code import (
+    load_optional_libraries,
+    loaded_code_fingerprint,
+    resolve_lazy_imports,
+)
 from pycluster.supervisor.processes.lean_imports import lean_imports
 from pycluster.supervisor.processes.shared_pages import keep_pages_shared
 lazy from pycluster.bus.process import run as run_bus
@@ -74,11 +78,20 @@ def preload() -> None:
     with lean_imports():
         for module in PRELOADED_MODULES:
             importlib.import_module(module)
+        resolve_lazy_imports()
     warm_startup_caches()
 
 
 def _run_bus(spec: dict[str, Any], log_file: Path, _core: int | None) -> None:
-    run_bus(BusSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file}))
+    bus = BusSpec(**{**spec, "directory": Path(spec["directory"]), "log_file": log_file})
+    try:
+        load_optional_libraries(has_tls=bool(bus.certificate_names), has_peers=bool(bus.bus_port))
+    except ImportError as exc:
+        # An upgrade has removed the fork server's libraries. Leases and failovers do not need them.
+        print(
+            f"cannot admit hosts or renew the certificate until `restart --rolling`: {exc}", file=sys.stderr
+        )
+    run_bus(bus)
 
 
 def _run_node(spec: dict[str, Any], log_file: Path, core: int | None) -> None:

@@ -9,6 +9,7 @@ import click
 from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
 from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.runtime.files import set_private_umask
+from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.zones import ZONE_SETTING, zone_of
@@ -128,23 +129,22 @@ def witness(
     # Reap children automatically: a child may exit after this process has exec'd a new version, and the new
     # version would not wait for that child.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    successor = run(
-        BusSpec(
-            cluster_id=config.cluster_id,
-            directory=directory.path,
-            log_format=config.log_format,
-            bus_port=config.bus_port,
-            bus_bind=config.bind,
-            bus_host=config.public_host,
-            secret=config.bus_secret,
-            has_supervisor=False,
-            zone=zone_of(config.settings),
-            tls=tls_settings_of(config.settings),
-            certificate_names=config.certificate_names,
-            **spec_fields_from_settings(config.settings),  # type: ignore[arg-type]
-        )
+    spec = BusSpec(
+        cluster_id=config.cluster_id,
+        directory=directory.path,
+        log_format=config.log_format,
+        bus_port=config.bus_port,
+        bus_bind=config.bind,
+        bus_host=config.public_host,
+        secret=config.bus_secret,
+        has_supervisor=False,
+        zone=zone_of(config.settings),
+        tls=tls_settings_of(config.settings),
+        certificate_names=config.certificate_names,
+        **spec_fields_from_settings(config.settings),  # type: ignore[arg-type]
     )
-    if successor is not None:
+    load_optional_libraries(has_tls=bool(spec.certificate_names), has_peers=True)
+    if (successor := run(spec)) is not None:
         ReexecCommand(words=successor.words, search_path=successor.search_path).execute()
     lock.release()
     release_lease_page(directory)

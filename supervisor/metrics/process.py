@@ -13,7 +13,7 @@ import attrs
 import trio
 
 from pycluster.runtime import clock
-from pycluster.runtime.lifecycle.loaded_code import import_now
+from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries, resolve_lazy_imports
 from pycluster.runtime.lifecycle.process_title import set_process_title
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.reporting import logs
@@ -54,13 +54,6 @@ GARBAGE_INTERVAL_S = 15.0
 """The time between full garbage collections."""
 CACHE_TTL_MS = 100
 """The rendered page is cached for this long."""
-DEFERRED_MODULES = (
-    "cluster.consensus.recovery",
-    "node.acl_file",
-    "node.settings.override_file",
-    "node.settings.units",
-)
-"""The modules that this process preloads, because a lazy import could happen after an upgrade."""
 UP = ("redis_up", "Whether the node is responding")
 
 
@@ -84,7 +77,7 @@ def main(spec_json: str) -> None:
     """Serve a `MetricsSpec` in JSON until SIGTERM. If serving fails, log one line and exit with status 1."""
     fields = json.loads(spec_json)
     spec = MetricsSpec(**fields | {name: Path(fields[name]) for name in ("directory", "log_file")})
-    import_now(*DEFERRED_MODULES)
+    resolve_lazy_imports()
     ports = {"metrics": spec.port, "console": spec.console_port}
     set_process_title(
         ", ".join(f"{role} {port}" for role, port in ports.items() if port), short_name="metrics"
@@ -101,6 +94,7 @@ def main(spec_json: str) -> None:
 async def _serve(spec: MetricsSpec) -> None:
     directory = ClusterDirectory(spec.directory)
     metrics = MetricsHandler(directory)
+    load_optional_libraries(has_tls="tls-cert-file" in metrics.config().settings)
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as tasks:
             tasks.start_soon(metrics.findings.run, lambda: HostState(directory, metrics.config()))

@@ -3,11 +3,12 @@ cases.
 """
 
 import contextlib
+import importlib
 import linecache
 import sys
+import threading
 from collections.abc import Iterator
-
-from pycluster.runtime.lazy_module import LazyModule
+from types import ModuleType
 
 LAZY_MODULES = (
     # Imported by trio, but only used by a bus with TLS between hosts. Nodes use the engine's TLS.
@@ -20,6 +21,8 @@ LAZY_MODULES = (
 )
 """No pycluster module is listed, because an upgrade may replace its files before the first use."""
 
+_unregister_lock = threading.Lock()
+
 
 @contextlib.contextmanager
 def lean_imports() -> Iterator[None]:
@@ -29,13 +32,30 @@ def lean_imports() -> Iterator[None]:
     accessed.
     """
     for name in LAZY_MODULES:
-        sys.modules.setdefault(name, LazyModule(name))
+        sys.modules.setdefault(name, _LazyModule(name))
     clearer = _LinecacheClearer()
     sys.meta_path.insert(0, clearer)
     try:
         yield
     finally:
         sys.meta_path.remove(clearer)
+
+
+class _LazyModule(ModuleType):
+    """A proxy that loads a module on first attribute access.
+
+    It defers the plain imports in other libraries, which `lazy import` cannot. importlib's `LazyLoader` is
+    not enough, because a second `import` statement for the module loads it.
+    """
+
+    def __getattr__(self, name: str) -> object:
+        if name.startswith("__"):
+            # The import system and introspection probe every module for `__path__` or `__file__`.
+            raise AttributeError(name)
+        with _unregister_lock:
+            if sys.modules.get(self.__name__) is self:
+                del sys.modules[self.__name__]
+        return getattr(importlib.import_module(self.__name__), name)
 
 
 class _LinecacheClearer:

@@ -6,7 +6,7 @@ from pathlib import Path
 lazy import trio
 
 from pycluster.runtime.lifecycle.daemon import daemonize
-from pycluster.runtime.lifecycle.loaded_code import import_now
+from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries, resolve_lazy_imports
 from pycluster.runtime.lifecycle.pid_file import pid_file
 from pycluster.runtime.lifecycle.service_manager import notify_ready
 from pycluster.runtime.reporting import logs
@@ -24,21 +24,6 @@ from pycluster.supervisor.wording import join_truncated
 lazy from pycluster.supervisor.directory.formats import pid_record
 lazy from pycluster.supervisor.processes.forker import ForkServerProcess
 lazy from pycluster.supervisor.runner.run import SupervisorRun
-
-DEFERRED_MODULES = (
-    "bus.peers.stream",
-    "cluster.consensus.recovery",
-    "cluster.controller.replica_placement",
-    "node.acl_file",
-    "node.settings.override_file",
-    "node.settings.units",
-    "runtime.certificate_chains",
-    "runtime.own_certificate",
-    "supervisor.changes.checks.plan_impact",
-    "supervisor.changes.commit",
-    "supervisor.terminal",
-)
-"""The modules that a supervisor preloads, because a lazy import could happen after an upgrade."""
 
 
 def supervise(
@@ -97,7 +82,8 @@ def _serve(
 
     claimed.lock.write(pid_record())
 
-    import_now(*DEFERRED_MODULES)
+    resolve_lazy_imports()
+    load_optional_libraries(has_tls="tls-cert-file" in config.settings)
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
     display = make_display(audience)
     try:

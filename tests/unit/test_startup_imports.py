@@ -1,4 +1,4 @@
-"""Long-running processes load all their pycluster modules at their start.
+"""Long-running processes load pycluster and its libraries at their start.
 
 An upgrade replaces the files while a process runs, so a later import would mix the code of two releases.
 """
@@ -11,16 +11,15 @@ from pathlib import Path
 import pytest
 
 SCANNER = Path(__file__).parents[1] / "upgrade/late_imports.py"
-IMPORT_NOW = "from pycluster.runtime.lifecycle.loaded_code import import_now; "
+IMPORTS = "from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries, resolve_lazy_imports"
+LIBRARIES = "load_optional_libraries(has_tls=True, has_peers=True)"
 STARTUP_CODE = {
-    "supervisor": "from pycluster.supervisor.runner.main import DEFERRED_MODULES; "
-    "import_now('cli.commands.up', 'supervisor.runner.run', *DEFERRED_MODULES)",
-    "fork server and its children": "from pycluster.supervisor.nursery import preload; preload()",
-    "witness": "import_now('bus.process')",
-    "metrics": "from pycluster.supervisor.metrics.process import DEFERRED_MODULES; "
-    "import_now(*DEFERRED_MODULES)",
-    "standalone node": "import_now('node.standalone.main', 'node.process.host_loop', "
-    "'node.standalone.server')",
+    "supervisor": f"import pycluster.cli.commands.up; resolve_lazy_imports(); {LIBRARIES}",
+    "fork server and children": f"from pycluster.supervisor import nursery; nursery.preload(); {LIBRARIES}",
+    "witness": f"import pycluster.bus.process; {LIBRARIES}",
+    "metrics": f"import pycluster.supervisor.metrics.process; resolve_lazy_imports(); {LIBRARIES}",
+    "standalone node": "from pycluster.node.standalone import main, server; "
+    "import pycluster.node.process.host_loop",
 }
 ALLOWED_IMPORTERS = (
     # The command line runs before the process starts to serve.
@@ -28,7 +27,7 @@ ALLOWED_IMPORTERS = (
     # Compares the data files before they are loaded.
     "pycluster.node.process.loading.",
     # Exports `LocalCluster` to tests.
-    "pycluster.supervisor.__getattr__",
+    "pycluster.supervisor.<module>",
     # Checks first that the files are unchanged.
     "pycluster.supervisor.nursery._run_metrics",
 )
@@ -36,9 +35,18 @@ ALLOWED_IMPORTERS = (
 
 @pytest.mark.parametrize("process", STARTUP_CODE)
 def test_process_imports_no_pycluster_module_after_its_start(process: str) -> None:
+    late = late_imports_after(STARTUP_CODE[process])
+    assert late == [], "import these at the top of a module, or call `resolve_lazy_imports` at the start"
+
+
+def test_pending_lazy_imports_of_pycluster_and_of_libraries_are_detected() -> None:
+    targets = {target for _importer, target in late_imports_after("import pycluster.supervisor.runner.main")}
+    assert {"pycluster.supervisor.runner.run.SupervisorRun", "cryptography.x509"} <= targets
+
+
+def late_imports_after(startup_code: str) -> list[list[str]]:
     report = f"import json, runpy; print(json.dumps(runpy.run_path({str(SCANNER)!r})['unloaded_imports']()))"
-    code = f"{IMPORT_NOW}{STARTUP_CODE[process]}; {report}"
+    code = f"{IMPORTS}; {startup_code}; {report}"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    late = [each for each in json.loads(done.stdout) if not each[0].startswith(ALLOWED_IMPORTERS)]
-    assert late == [], "import these at the top of a module, or add them to the process's DEFERRED_MODULES"
+    return [each for each in json.loads(done.stdout) if not each[0].startswith(ALLOWED_IMPORTERS)]
