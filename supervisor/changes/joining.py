@@ -53,6 +53,7 @@ lazy from pycluster.cluster.messages.local import MessageError, decode, encode
 lazy from pycluster.cluster.view import WILDCARD_HOSTS
 lazy from pycluster.runtime.frames import FrameError
 lazy from pycluster.runtime.own_certificate import passing_certificate
+lazy from pycluster.runtime.sockets.blocking_resolver import BlockingResolver
 lazy from pycluster.shared_state.initial_state import STATE_FILE_NAME
 lazy from pycluster.shared_state.state_file import StateFile
 lazy from pycluster.supervisor.directory.bus_state import to_planned_nodes
@@ -365,6 +366,7 @@ def query_remote_bus[T](
 
     async def query() -> tuple[T, ClusterSecrets | None, str]:
         nonlocal is_connected
+        trio.socket.set_custom_hostname_resolver(BlockingResolver())  # `up --detach` forks afterwards
         connect = call_as_guest if peer.uses_password else call
         with trio.fail_after(REPLY_TIMEOUT_S):
             tls = HostTls(settings)
