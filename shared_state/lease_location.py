@@ -1,7 +1,7 @@
 """Keeps the lease page in `/dev/shm`, and the file `lease` as a symbolic link to it.
 
-A write to a mapped file waits for a stalled disk, which would stop the bus and let the lease expire. Earlier
-releases follow the link. Without a usable `/dev/shm`, the file itself is the page.
+A write to a mapped file waits for a stalled disk, which would stop the bus and let the lease expire. Without
+a usable `/dev/shm`, the file itself is the page.
 """
 
 import errno

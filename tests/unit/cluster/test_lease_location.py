@@ -37,7 +37,7 @@ def test_next_bus_maps_the_same_page_even_after_a_rename(directory, memory):
 
 
 @pytest.mark.parametrize("until_ms", [None, 2**50])
-def test_page_of_an_earlier_release_passes_its_lease_on(directory, until_ms):
+def test_page_in_the_directory_passes_its_lease_on_to_shared_memory(directory, until_ms):
     with closing(LeasePage(directory / PAGE_FILE_NAME)) as old:
         old.write(until_ms)
         old.set_error_message("text")

@@ -173,7 +173,7 @@ def test_utilization_follows_the_busiest_thread_and_ignores_a_short_burst(port: 
     assert port.monitor.utilization < 0.01
 
 
-def test_node_of_an_earlier_release_is_never_moved(tmp_path: Path) -> None:
+def test_node_that_has_not_recorded_its_cores_is_never_moved(tmp_path: Path) -> None:
     record = tmp_path / "nodes" / "7000" / "node.json"
     record.parent.mkdir(parents=True)
     fields = ProcessIdentity.current().to_record()
