@@ -14,7 +14,7 @@ from attrs.validators import instance_of
 from pycluster.cluster.view import is_counter
 from pycluster.cluster.wire import PackedRecord, to_plain
 
-SETTINGS_LENGTH_MAX = 256 * 1024
+UNPACKED_LENGTH_MAX = 256 * 1024
 """The total length of all names and values above which settings are packed. Map digests depend on it."""
 STORED_BYTES_MAX = 8 * 1024 * 1024
 """The total size that keeps the cluster map within one message. `setting_limits` refuses changes earlier."""
@@ -76,7 +76,7 @@ class ClusterSettings(PackedRecord):
     @cached_property
     def is_large(self) -> bool:
         """Whether these settings are packed, and are sent as deltas."""
-        return sum(len(each.name) + len(each.value) for each in self.entries) > SETTINGS_LENGTH_MAX
+        return sum(len(each.name) + len(each.value) for each in self.entries) > UNPACKED_LENGTH_MAX
 
     @cached_property
     def encoded(self) -> bytes:

@@ -10,7 +10,7 @@ from unit.cluster.test_recovery import two_host_cluster_map
 from pycluster.cluster.map import cluster_settings, setting_limits
 from pycluster.cluster.map.changes import ChangeRejectedError
 from pycluster.cluster.map.cluster_map import ClusterMap
-from pycluster.cluster.map.cluster_settings import SETTINGS_LENGTH_MAX, ClusterSetting, ClusterSettings
+from pycluster.cluster.map.cluster_settings import UNPACKED_LENGTH_MAX, ClusterSetting, ClusterSettings
 from pycluster.cluster.map.deleted_users import TOMBSTONES_MAX, horizon_of
 from pycluster.cluster.map.delta import MapDelta, apply_delta, compute_delta
 from pycluster.cluster.map.fact_names import (
@@ -34,7 +34,7 @@ def commit(before: ClusterMap, given: Mapping[str, str], *, is_restore: bool = F
 
 
 def full_of_tombstones() -> ClusterMap:
-    names = (f"user {number:0123}" for number in range(SETTINGS_LENGTH_MAX // 128))
+    names = (f"user {number:0123}" for number in range(UNPACKED_LENGTH_MAX // 128))
     entries = tuple(ClusterSetting(name=name, value="", version=index) for index, name in enumerate(names, 1))
     settings = ClusterSettings(version=len(entries), entries=entries)
     return attrs.evolve(EMPTY, version=len(entries), settings=settings)
