@@ -8,7 +8,6 @@ command-line arguments.
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from types import MappingProxyType
 from typing import NamedTuple
 
 from pycluster.runtime.parsing.text_files import TextEncodingError, decode_text
@@ -125,7 +124,7 @@ def rewrite(
     settings: Mapping[str, str],
     *,
     removed: Collection[str] = (),
-    names: Mapping[str, str] = MappingProxyType({}),
+    names: Mapping[str, str] = frozendict(),
 ) -> bytes:
     """Return the file contents with `settings` applied. Each setting replaces its first line in the file, or
     is appended if the file has no line for it.
