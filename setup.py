@@ -59,10 +59,10 @@ def missing() -> str:
 
 
 # Fail before copying or compiling anything, so that this message is the only output that pip shows.
-if COMPILING & set(sys.argv) and (lack := missing()):
+if COMPILING & set(sys.argv) and missing():
     sys.exit(
         f"pycluster: there is no wheel for this platform ({platform.machine()}), and building from "
-        f"source requires {lack}"
+        f"source requires {missing()}"
     )
 
 MODULES = {
