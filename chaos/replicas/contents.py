@@ -6,7 +6,7 @@ index contents and the records of idempotency tokens.
 """
 
 import enum
-from os.path import commonprefix
+from itertools import zip_longest
 from typing import IO
 
 from pycluster.chaos.replicas.rdb_reader import RdbReader
@@ -79,7 +79,8 @@ def describe_differences(primary: Contents, replica: Contents) -> list[str]:
     lines = []
     for name in sorted({name for name, _ in primary.items() ^ replica.items()}):
         texts = [each.get(name, "missing") for each in (primary, replica)]
-        start = max(len(commonprefix(texts)) - _EXCERPT_LENGTH, 0)  # noqa: RUF071
+        equal_length = next((at for at, pair in enumerate(zip_longest(*texts)) if pair[0] != pair[1]), 0)
+        start = max(equal_length - _EXCERPT_LENGTH, 0)
         expected, found = (text[start : start + 2 * _EXCERPT_LENGTH] for text in texts)
         lines.append(f"{name} is <{expected}> on the primary, but <{found}> on the replica")
     return lines
