@@ -258,8 +258,8 @@ def test_old_and_new_clients_share_keys_and_values(before: Path, serializer: str
                 (writer, "reload"),
                 (reader, "invalidate"),
             ):
-                worker = (build / ".venv/bin/python", Path(__file__).with_name("worker.py"))
-                subprocess.run([*worker, str(cluster.address[1]), serializer, step], check=True)
+                worker = (build / ".venv/bin/python", "-c", "import worker", str(cluster.address[1]))
+                subprocess.run([*worker, serializer, step], cwd=Path(__file__).parent, check=True)
 
 
 def install(symlink: Path, environment: Path) -> None:

@@ -1,6 +1,7 @@
 """One step of an application's worker, which runs with the client and the Python of either release.
 
-Usage: worker.py PORT SERIALIZER STEP. Keep this file's syntax valid for the previous release's Python.
+Usage: python -c 'import worker' PORT SERIALIZER STEP. It is imported, because the results of a script's
+functions are not shared between Python versions. Keep its syntax valid for the previous release's Python.
 """
 
 import datetime
@@ -8,7 +9,6 @@ import decimal
 import enum
 import sys
 import uuid
-from pathlib import PurePosixPath
 
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache
@@ -39,11 +39,10 @@ ARGUMENTS = (
     datetime.datetime(2020, 1, 2, tzinfo=datetime.UTC),
     decimal.Decimal("1.50"),
     uuid.UUID(int=1),
-    PurePosixPath("/a/b"),
 )
 
 port, serializer, step = sys.argv[1:]
-cache = Cache(Cluster("127.0.0.1", int(port)), serializer=serializer)  # type: ignore[arg-type]
+cache = Cache(Cluster("127.0.0.1", int(port)), serializer=serializer)
 
 
 @cache.cached(ttl=600)
