@@ -41,7 +41,7 @@ def tls_cluster(folder: Path) -> Iterator[tuple[CommandLine, int]]:
         yield cli, port
 
 
-def ping(client: type[Cluster | redis.Redis], port: int, folder: Path) -> object:
+def ping(client: type[Cluster[bytes] | redis.Redis], port: int, folder: Path) -> object:
     with client(
         HOST,
         port,

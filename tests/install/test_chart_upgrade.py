@@ -91,8 +91,8 @@ def test_upgrade_that_skips_a_release_is_refused_until_all_pods_have_exited(
 
 def test_scripts_need_no_newer_python_than_the_previous_image_has() -> None:
     """The running pods execute the upgraded ConfigMap. `pyproject.toml` gives ruff their Python version."""
-    command = [sys.executable, "-m", "ruff", "check", "--no-cache", "--select", "F821,TC004", CHART / "files"]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    command = [sys.executable, "-m", "ruff", "check", "--no-cache", "--select", "F821,TC004"]
+    result = subprocess.run([*command, CHART / "files"], capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout
 
 
