@@ -34,7 +34,7 @@ cache = SemanticCache(Cluster(), "answers", embed, ttl=1)
 """,
     # The example is an excerpt of the source, without its imports.
     "python-client.md": """from pycluster.client.commands.builders import request
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 """,
 }
