@@ -1,11 +1,19 @@
 """Declares the Rust extensions, and finds the packages in the folders that `pyproject.toml` maps."""
 
+import sys
+
+# Older Pythons must parse this file and get here, because pip runs it before it checks `requires-python`.
+if sys.version_info < (3, 15):  # noqa: UP036
+    sys.exit(
+        "pycluster: Python 3.15 or later is needed: install it, for example with `uv python install 3.15` "
+        "(https://docs.astral.sh/uv)"
+    )
+
 import os
 import platform
 import re
 import shutil
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
@@ -51,10 +59,10 @@ def missing() -> str:
 
 
 # Fail before copying or compiling anything, so that this message is the only output that pip shows.
-if COMPILING & set(sys.argv) and (lack := missing()):
+if COMPILING & set(sys.argv) and missing():
     sys.exit(
         f"pycluster: there is no wheel for this platform ({platform.machine()}), and building from "
-        f"source requires {lack}"
+        f"source requires {missing()}"
     )
 
 MODULES = {

@@ -8,23 +8,15 @@ import hashlib
 import ipaddress
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import attrs
 
-from pycluster.runtime.lazy_module import LazyModule
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.x509 import oid
-else:
-    # The fork server loads this module, and the library would add several megabytes to each node.
-    x509, oid = LazyModule("cryptography.x509"), LazyModule("cryptography.x509.oid")
-    hashes = LazyModule("cryptography.hazmat.primitives.hashes")
-    serialization = LazyModule("cryptography.hazmat.primitives.serialization")
-    ec = LazyModule("cryptography.hazmat.primitives.asymmetric.ec")
+# The fork server loads this module, and the library would add several megabytes to each node.
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes, serialization
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.x509 import oid
 
 SCRYPT_COST = 2**14
 """The CA's public key is public, so derivation must be slow to resist brute-forcing a human-chosen secret."""
@@ -40,7 +32,7 @@ _NO_EXPIRY_DATE = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 class CertificateAuthority:
     """The cluster's CA, which signs host certificates."""
 
-    key: ec.EllipticCurvePrivateKey = attrs.field(repr=False)
+    key: "ec.EllipticCurvePrivateKey" = attrs.field(repr=False)  # noqa: UP037 - keeps the import lazy
 
     @classmethod
     def from_secret(cls, secret: str) -> Self:

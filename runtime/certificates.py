@@ -1,7 +1,5 @@
 """Builds TLS contexts for inter-host links from Redis's ``tls-*`` settings, and validates the files."""
 
-# Annotations are not evaluated, so the fork server does not have to import ssl.
-
 import codecs
 import ipaddress
 import os
@@ -11,6 +9,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any, Self
+lazy import tempfile
 
 import attrs
 
@@ -222,11 +221,7 @@ def _ca_files_in(directory: str) -> list[str]:
     """
 
     def has_certificate(path: Path) -> bool:
-        try:
-            return b" CERTIFICATE-" in read_pem(str(path))
-        except CertificateError:
-            # A subdirectory or an unreadable file.
-            return False
+        return path.is_file() and os.access(path, os.R_OK) and b" CERTIFICATE-" in read_pem(str(path))
 
     try:
         return [str(path) for path in sorted(Path(directory).iterdir()) if has_certificate(path)]
@@ -253,8 +248,6 @@ def _anonymous_file() -> IO[bytes]:
     """Open a private, unnamed temporary file. It may hold a private key, so memory is preferred to disk."""
     if hasattr(os, "memfd_create"):  # missing if Python was built against glibc before 2.27
         return os.fdopen(os.memfd_create("certificate"), "wb")
-    import tempfile
-
     return tempfile.TemporaryFile(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 
 
@@ -264,8 +257,8 @@ def read_pem(path: str) -> bytes:
         text = Path(path).read_bytes()
     except OSError as exc:
         raise CertificateError(f"cannot read {path}: {exc.strerror}") from exc
-    if text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        text = text.decode("utf-16", "replace").encode()
+    if b"-----BEGIN" not in text and b"-----BEGIN" in text.replace(b"\0", b""):
+        raise CertificateError(f"{path} is encoded as UTF-16 or UTF-32; save it as UTF-8")
     return text.replace(codecs.BOM_UTF8, b"\n")
 
 

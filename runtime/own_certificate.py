@@ -16,6 +16,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import attrs
+lazy import psutil
 
 from pycluster.runtime import clock
 from pycluster.runtime.bind import is_loopback
@@ -94,7 +95,6 @@ class OwnCertificate:
         return frozenset(_normalize_name(name) for name in names if is_certifiable(name))
 
     def _issue(self, now_ms: int) -> None:
-        # Imported lazily: it is slow to load and only needed once a month.
         authority = self._load_or_create_ca()
         files = {name: Path(path) for name, path in files_in(self.folder).items()}
         try:
@@ -130,8 +130,6 @@ def passing_certificate(secret: str) -> Iterator[Mapping[str, str]]:
 
 def local_addresses() -> frozenset[str]:
     """Return this machine's IP addresses, except loopback and link-local addresses."""
-    import psutil
-
     found: Iterable[str] = (
         each.address
         for addresses in psutil.net_if_addrs().values()

@@ -16,6 +16,8 @@ from typing import Any, Protocol, cast
 
 import attrs
 from attrs.validators import and_, instance_of, max_len, min_len, optional
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from pycluster.cluster.messages.constants import OTHER_CLUSTER_ERROR, OUTDATED_HOST_ERROR, WRONG_SECRET
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
@@ -102,8 +104,9 @@ class PeerIdentity:
 
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``version`` is the
-    pycluster version, and ``dialed_host`` is the address to which a client has connected. ``knows`` and
-    ``reads_hidden`` are unused, and only reserve their wire names.
+    pycluster version, and ``dialed_host`` is the address to which a client has connected.
+
+    Never name a field ``knows`` or ``reads_hidden``: release 0.9.0 still checks the types of these two.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)
@@ -112,9 +115,7 @@ class PeerIdentity:
     token: str = attrs.field(default="", validator=max_len(40))
     bus_host: str = attrs.field(default="", validator=is_host)
     bus_port: int = attrs.field(default=0, validator=is_port)
-    knows: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     version: str = attrs.field(default="", validator=max_len(VERSION_CHARS_MAX), metadata={LATER: True})
-    reads_hidden: bool = attrs.field(default=False, metadata={LATER: True})
     dialed_host: str = attrs.field(default="", validator=is_host, metadata={LATER: True})
 
 
@@ -279,17 +280,11 @@ class _Handshake:
 
     def encrypt(self, text: str) -> bytes:
         """Encrypt `text` for the peer."""
-        # Imported lazily: it is slow to load and only needed when a host joins.
-        from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-
         nonce = os.urandom(ENCRYPTION_NONCE_BYTES)
         return nonce + ChaCha20Poly1305(self._encryption_key).encrypt(nonce, text.encode(), None)
 
     def decrypt(self, ciphertext: bytes) -> str:
         """Decrypt text encrypted by the peer. Raises `PeerError` on failure."""
-        from cryptography.exceptions import InvalidTag
-        from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-
         nonce, data = ciphertext[:ENCRYPTION_NONCE_BYTES], ciphertext[ENCRYPTION_NONCE_BYTES:]
         try:
             return ChaCha20Poly1305(self._encryption_key).decrypt(nonce, data, None).decode()

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Self
 
 import attrs
@@ -10,14 +9,13 @@ from attrs.validators import instance_of
 
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import message_class
-from pycluster.cluster.messages.peers import protocol_version_for
 from pycluster.cluster.plan import PlannedNode
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, is_counter, is_hex_id, is_host
 from pycluster.cluster.wire import LATER, wire_names
 
-NO_SETTINGS: Mapping[str, Mapping[str, str]] = MappingProxyType({})
-NO_PORTS: Mapping[str, int] = MappingProxyType({})
+NO_SETTINGS: Mapping[str, Mapping[str, str]] = frozendict()
+NO_PORTS: Mapping[str, int] = frozendict()
 
 
 @message_class
@@ -69,11 +67,6 @@ class ClusterInfoReply:
     proxy_workers: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     redis_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
     cache_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
-
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.cluster_map)
 
 
 @attrs.frozen(kw_only=True)
@@ -140,8 +133,3 @@ class JoinReply:
     problem: str = attrs.field(default="", validator=instance_of(str))
     cluster_map: ClusterMap | None = None
     encrypted_secrets: bytes = attrs.field(default=b"", repr=False, metadata={LATER: True})
-
-    @property
-    def protocol_version(self) -> int:
-        """See :func:`protocol_version_for`."""
-        return protocol_version_for(self.cluster_map)

@@ -3,6 +3,7 @@
 import contextlib
 import logging
 from collections.abc import AsyncIterator
+from functools import partial
 from math import inf
 
 import attrs
@@ -10,11 +11,10 @@ import trio
 
 from pycluster.cluster.map.fact_names import FACT_PREFIX, START_MARK_PREFIX
 from pycluster.supervisor.changes.cluster_wide_change import (
-    commit_swaps,
+    submit,
     unapplied_problems,
     validate_on_hosts,
 )
-from pycluster.supervisor.changes.description.migration import resolve_disagreements
 from pycluster.supervisor.changes.description.reconciliation import compression_to_commit, facts_to_commit
 from pycluster.supervisor.changes.user_registration import register_local_users
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
@@ -30,6 +30,7 @@ from pycluster.supervisor.configuration.facts import (
 from pycluster.supervisor.configuration.port_facts import describe_ports
 from pycluster.supervisor.configuration.swaps import Swaps, conflicts, swaps_for, to_change, without_facts
 from pycluster.supervisor.directory.bus_state import load_persistent_state
+from pycluster.supervisor.directory.migrations.description import resolve_disagreements
 from pycluster.supervisor.errors import InvalidChangeError, RefusedChangeError, SupervisorError
 from pycluster.supervisor.runner.described_host import DescribedHost
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -107,12 +108,21 @@ class Committer:
                 self._idle.cancel()
 
     async def commit(self, swaps: Swaps) -> int | None:
-        """Run `commit_swaps`. The caller must have `paused` the loop."""
+        """Commit all swaps or none, without validating them. The caller must have `paused` the loop.
+
+        Returns the settings version before the commit, or None if the entries already have these values.
+        Raises `ConflictError` if another command has changed one of them, and otherwise `SupervisorError`.
+        """
         if not swaps:
             return None
-        since = await trio.to_thread.run_sync(
-            commit_swaps, self._tree.directory, self._tree.config, swaps, abandon_on_cancel=True
+        config = self._tree.config
+        commit = partial(
+            submit,
+            self._tree.directory,
+            lambda common: to_change(config.with_cluster_wide_settings(common), swaps),
+            checks_hosts=False,
         )
+        since, _warnings = await trio.to_thread.run_sync(commit, abandon_on_cancel=True)
         if since is not None:
             self._committed_version = since + 1
         return since

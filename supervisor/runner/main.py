@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from pathlib import Path
 
+lazy import trio
+
 from pycluster.runtime.lifecycle.daemon import daemonize
-from pycluster.runtime.lifecycle.loaded_code import import_now
+from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries, resolve_lazy_imports
 from pycluster.runtime.lifecycle.pid_file import pid_file
 from pycluster.runtime.lifecycle.service_manager import notify_ready
 from pycluster.runtime.reporting import logs
@@ -19,21 +21,9 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
 from pycluster.supervisor.runner.display import DisplayOptions, make_display
 from pycluster.supervisor.wording import join_truncated
-
-DEFERRED_MODULES = (
-    "bus.peers.stream",
-    "cluster.consensus.recovery",
-    "cluster.controller.replica_placement",
-    "node.acl_file",
-    "node.settings.override_file",
-    "node.settings.units",
-    "runtime.certificate_chains",
-    "runtime.own_certificate",
-    "supervisor.changes.checks.plan_impact",
-    "supervisor.changes.commit",
-    "supervisor.terminal",
-)
-"""The modules that a supervisor preloads, because a lazy import could happen after an upgrade."""
+lazy from pycluster.supervisor.directory.formats import pid_record
+lazy from pycluster.supervisor.processes.forker import ForkServerProcess
+lazy from pycluster.supervisor.runner.run import SupervisorRun
 
 
 def supervise(
@@ -83,8 +73,6 @@ def _serve(
     lifeline: int | None,
     own_pid_file: str,
 ) -> None:
-    from pycluster.supervisor.processes.forker import ForkServerProcess
-
     directory, config = claimed.directory, claimed.config
     sockets = PlainSockets()
     sockets.open(directory, config)
@@ -92,15 +80,10 @@ def _serve(
     # its own.
     fork_server = ForkServerProcess(directory.supervisor_log)
 
-    from pycluster.supervisor.directory.formats import pid_record
-
     claimed.lock.write(pid_record())
 
-    import trio
-
-    from pycluster.supervisor.runner.run import SupervisorRun
-
-    import_now(*DEFERRED_MODULES)
+    resolve_lazy_imports()
+    load_optional_libraries(has_tls="tls-cert-file" in config.settings)
     logs.setup("supervisor", log_format=config.log_format, file=directory.supervisor_log)
     display = make_display(audience)
     try:

@@ -29,12 +29,11 @@ from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.membership import MembershipReply, RemoveHostRequest
 from pycluster.cluster.messages.versions import Versions, VersionsQuestion
 from pycluster.cluster.plan import PlannedNode
-from pycluster.runtime.lifecycle.release import VERSION
+from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.join_files import end_probation, read_probation, write_probation, write_seed
 from pycluster.shared_state.lease_page import read_page
 from pycluster.shared_state.state_file import StateFile, load
-from pycluster.shared_state.state_format import to_persistent_state
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.errors import InputError
@@ -84,7 +83,7 @@ async def running_bus(spec: BusSpec) -> AsyncIterator[None]:
 
 def cluster_map_in(spec: BusSpec) -> ClusterMap:
     """Return the committed cluster map from a host's state file."""
-    return to_persistent_state(load(spec.directory / STATE_FILE_NAME)[1], lambda: "").committed_map
+    return load(spec.directory / STATE_FILE_NAME)[1].committed_map
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -116,7 +115,9 @@ async def test_repeated_join_adds_the_host_once(tmp_path: Path, no_fsync: None) 
     StateFile(tmp_path / STATE_FILE_NAME).save(initial_state(before, before.voters[0]))
     config = {"secret": SECRET, "bus_secret": SECRET, "settings": {}}
     await trio.Path(tmp_path / "cluster.json").write_text(json.dumps(config))
-    joiner = PeerIdentity(host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version="0.8.0")
+    joiner = PeerIdentity(
+        host_id="f" * 40, bus_host="127.0.0.1", bus_port=spec.bus_port, version=PREVIOUS_RELEASE
+    )
     replies: list[JoinReply] = []
 
     async def join(node_id: str) -> None:
@@ -211,11 +212,15 @@ async def test_host_keeps_its_identity_when_its_address_changes(specs: tuple[Bus
             "this is cluster cccccccc, not eeeeeeee",
         ),
         (PeerIdentity(host_id=HOSTS[0], cluster_id=CLUSTER_ID), SECRET, "the same host id"),
-        (PeerIdentity(host_id="d" * 40, bus_port=1), SECRET, "host dddddddd runs a release before 0.8.0"),
+        (
+            PeerIdentity(host_id="d" * 40, bus_port=1),
+            SECRET,
+            f"host dddddddd runs a release before {PREVIOUS_RELEASE}",
+        ),
         (
             PeerIdentity(host_id=HOSTS[1], cluster_id=CLUSTER_ID, bus_port=1, version="0.5.0"),
             SECRET,
-            "runs a release before 0.8.0. Stop the older hosts",
+            f"runs a release before {PREVIOUS_RELEASE}. Stop the older hosts",
         ),
     ],
 )
@@ -238,7 +243,7 @@ async def test_outdated_host_is_neither_linked_nor_joined(
         with pytest.raises(PeerError) as refusal:
             await links.connect(HOSTS[0], ("127.0.0.1", port))
         assert classify_link_error(str(refusal.value)) is LinkFault.OUTDATED_HOST
-        with pytest.raises(InputError, match=r"runs a release before 0\.8\.0"):
+        with pytest.raises(InputError, match=f"runs a release before {PREVIOUS_RELEASE}"):
             await trio.to_thread.run_sync(
                 lambda: JoiningHost.contact(target, bind_host="127.0.0.1", announce_host="", bus_port=1)
             )

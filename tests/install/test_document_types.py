@@ -25,14 +25,16 @@ from pycluster.client.search import TextField, pack_vector
 cluster = Cluster()
 documents, products = cluster.json(), cluster.ft("products")
 """,
-    "semantic-caching.md": """from pycluster.client import Cluster
+    # redisvl is installed only in the environment of `scripts/tools/search-packages`.
+    "semantic-caching.md": """# pyright: reportMissingImports=false
+from pycluster.client import Cluster
 from pycluster.client.patterns import SemanticCache
 def embed(text: str) -> list[float]: return []
 cache = SemanticCache(Cluster(), "answers", embed, ttl=1)
 """,
     # The example is an excerpt of the source, without its imports.
     "python-client.md": """from pycluster.client.commands.builders import request
-from pycluster.client.protocol.request import CommandSet, Request, V, command
+from pycluster.client.protocol.request import CommandSet, Request, command
 from pycluster.client.protocol.resp import Argument
 """,
 }

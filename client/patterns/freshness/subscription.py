@@ -83,7 +83,7 @@ class DatabaseKeys:
 
     @property
     def primary(self) -> str:
-        """Holds a stamp and the followed server's ``SERVER_IDENTITY_SQL``. Version 0.5.0 does not set it."""
+        """Holds a stamp and the followed server's ``SERVER_IDENTITY_SQL``."""
         return f"cdc:{{{self.name}}}:primary"
 
     @property
@@ -121,7 +121,6 @@ class FollowedTable:
         return f"{self.name}:{column}:".encode()
 
 
-# With slots, attrs replaces `cached_property`, whose lock in Python 3.11 a forked child could inherit.
 @attrs.frozen
 class Subscription:
     """Everything that a client must know in order to name the tags that a follower deletes.
@@ -180,7 +179,7 @@ class Subscription:
             "source": self.source,
             "timeline": self.timeline,
             "partitions": self.partitions,
-            # Version 0.5.0 rejects new fields. It tests this field only for truth, so its type can change.
+            # Readers encode the record again and compare the bytes, so a stored number must stay a number.
             "replicas": self.replicas if any(self.replicas) else len(self.replicas),
             "dbname": self.dbname,
             "tables": sorted(tables, key=lambda table: str(table[0])),

@@ -9,11 +9,9 @@ from hypothesis import strategies as st
 from unit.cluster.plans import HOST_ID, planned_cluster_map, planned_view
 
 from pycluster.cluster.consensus.persistent_state import PersistentState, initial_state
-from pycluster.cluster.map.host_changes import SetHostZone
-from pycluster.cluster.map.placement_changes import SetPlacement
 from pycluster.shared_state import state_format
 from pycluster.shared_state.state_file import StateFile, load
-from pycluster.shared_state.state_format import HEADER_BYTES, LegacyState, StateFileError, parse
+from pycluster.shared_state.state_format import HEADER_BYTES, StateFileError, parse
 
 FIRST = initial_state(planned_cluster_map(), HOST_ID)
 
@@ -116,26 +114,30 @@ def test_newer_format_version_is_rejected_and_named_in_the_error(path):
         parse(bytes(content))
 
 
-@pytest.mark.parametrize("change", [SetHostZone(host_id=HOST_ID, zone="a"), SetPlacement(is_auto=True)])
-def test_format_is_too_new_for_release_0_4_only_while_zones_or_automatic_placement_are_used(path, change):
-    file, placed = StateFile(path), initial_state(change.apply(FIRST.committed_map), HOST_ID)
-    for state, version in ((FIRST, 2), (placed, 4), (FIRST, 2)):
-        file.save(state)
-        parsed = parse(path.read_bytes())
-        assert not isinstance(parsed, LegacyState)
-        assert (parsed.state, parsed.version) == (state, version)
+@pytest.mark.parametrize("version", [2, 3, 4])
+def test_file_of_an_earlier_release_is_updated_in_place(path, monkeypatch, version):
+    with monkeypatch.context() as earlier:
+        earlier.setattr(state_format, "FORMAT_VERSION", version)
+        StateFile(path).save(nth_state(1))
+    inode, (file, saved) = path.stat().st_ino, load(path)
+    file.save(nth_state(2))
+    assert (saved, load(path)[1], path.stat().st_ino) == (nth_state(1), nth_state(2), inode)
 
 
-def test_format_version_1_is_readable(version_1_state):
-    state = parse(version_1_state)
-    assert isinstance(state, LegacyState)
+def test_format_version_1_is_converted_by_the_next_save(path, version_1_state):
+    path.write_bytes(version_1_state)
+    file, state = load(path)
     assert state.incarnation == 3
-    assert [node.node_id for node in state.view.nodes] == [node.node_id for node in planned_view().nodes]
+    assert [*state.committed_map.members_by_id] == [node.node_id for node in planned_view().nodes]
+    file.save(state)
+    assert parse(path.read_bytes()).state == state
 
 
-def test_corrupted_format_version_1_is_rejected(version_1_state):
+def test_corrupted_format_version_1_is_rejected(path, version_1_state):
     for length in range(len(version_1_state)):
+        path.write_bytes(version_1_state[:length])
         with pytest.raises(StateFileError):
-            parse(version_1_state[:length])
+            load(path)
+    path.write_bytes(version_1_state[:-1] + b"\0")
     with pytest.raises(StateFileError, match="checksum"):
-        parse(version_1_state[:-1] + b"\0")
+        load(path)

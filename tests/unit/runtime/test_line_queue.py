@@ -68,6 +68,15 @@ def test_flush_gives_up_on_a_blocked_write():
     is_unblocked.set()
 
 
+def test_flush_waits_until_the_thread_has_exited():
+    queue = LineQueue(lambda _lines, _dropped_count: threads.append(threading.get_ident()))
+    threads: list[int] = []
+    for _ in range(50):
+        queue.put(b"line")
+        queue.flush()
+        assert threads.pop() not in sys._current_frames()
+
+
 FORK_AND_CRASH = """
 import logging, os, sys, threading, time
 from pathlib import Path
@@ -90,6 +99,8 @@ raise RuntimeError
 
 def test_each_line_is_written_once_across_a_fork_and_a_crash(tmp_path: Path) -> None:
     path = tmp_path / "test.log"
-    subprocess.run([sys.executable, "-c", FORK_AND_CRASH, path], capture_output=True, check=False)
+    # The program forks while its log thread is blocked, on purpose.
+    argv = [sys.executable, "-W", "ignore:This process:DeprecationWarning", "-c", FORK_AND_CRASH]
+    subprocess.run([*argv, path], capture_output=True, check=False)
     messages = sorted(line.split()[-1] for line in path.read_text().splitlines())
     assert messages == ["child", "first", "parent", "second"]
