@@ -79,7 +79,9 @@ class Case(TestCase):
         db.sync(connection)
         assert items() == ["tea"]
 
-sys.exit(DiscoverRunner(verbosity=0).run_tests(["__main__.Case"]))
+runner = DiscoverRunner(verbosity=0)
+assert runner.build_suite(["__main__"]).countTestCases() == 1
+sys.exit(runner.run_tests(["__main__"]))
 """
 
 
