@@ -19,16 +19,19 @@ from pycluster.client.patterns.values.annotations import (
     return_type,
     type_variable_limits,
 )
+from pycluster.client.patterns.values.layouts import (
+    has_declared_fields,
+    is_model,
+    is_orm_row,
+    refusal_reason,
+    slots_of,
+)
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
 
 SCALAR_TYPES: Final = frozenset({str, int, float, bool, types.NoneType})
-_BASE_TYPES: Final = (str, int, float, bytes, tuple)
-"""The built-in types whose subclasses can be built without their own constructor."""
 _STRUCTURAL_MODULES: Final = frozenset({"builtins", "typing", "collections.abc", "abc"})
 """The classes of these modules only give a result its structure. They do not admit their subclasses."""
 _URL_BASES: Final = ("pydantic.networks._BaseUrl", "pydantic.networks._BaseMultiHostUrl")
-_PICKLE_HOOKS: Final = ("__getstate__", "__reduce__", "__reduce_ex__")
-_PORTABLE_PICKLE_HOOKS: Final = ("object.", "ObjectId.")
 
 
 class AnnotatedClasses:
@@ -89,12 +92,12 @@ class AnnotatedClasses:
         self.definitions[kind] = name
         if form_name(kind) is not None:
             return name
-        is_declared = _has_declared_fields(kind)
+        is_declared = has_declared_fields(kind)
         is_abstract = inspect.isabstract(kind) or typing.is_protocol(kind)
         if is_required and not (is_declared or is_abstract) and refusal_reason(kind):
             self.unsupported.append(kind)
         # A model's field can name a class that only selects a validator, such as `EmailStr`.
-        is_required = is_required and is_declared and not (is_model(kind) or _is_orm_row(kind))
+        is_required = is_required and is_declared and not (is_model(kind) or is_orm_row(kind))
         outer, self._expanding = self._expanding, set()
         fields = [f"{field}:{self._describe(hint, is_required)}" for field, hint in _fields_of(kind).items()]
         fields += map(self._describe, _type_arguments(kind))
@@ -120,45 +123,6 @@ def class_tag(kind: type) -> str:
     return f"{category}:{kind.__name__}:{AnnotatedClasses(kind).digest(qualified_name(kind))}"
 
 
-def refusal_reason(kind: type) -> str | None:
-    """Return why the instances of a class cannot be rebuilt from their attributes, or None if they can."""
-    if _is_orm_row(kind):
-        return "is an ORM row, whose state includes its session and its relationships"
-    if hasattr(kind, "get_secret_value"):
-        return "is a secret, which would be stored in clear text"
-    if issubclass(kind, enum.Enum):
-        return None
-    if hasattr(kind, "__del__"):
-        return "has a finalizer"
-    try:
-        allocator(kind)(kind)
-    except TypeError:
-        return "has state outside its attributes"
-    if _has_declared_fields(kind) or base_type(kind) is not object:
-        return None
-    if kind.__eq__ is object.__eq__:
-        return "is compared by identity"
-    hooks = [getattr(getattr(kind, name), "__qualname__", "") for name in _PICKLE_HOOKS]
-    return (
-        None if all(one.startswith(_PORTABLE_PICKLE_HOOKS) for one in hooks) else "defines its own pickling"
-    )
-
-
-def base_type(kind: type) -> Any:
-    """Return the member of ``_BASE_TYPES`` that a class derives from, or ``object``."""
-    return next((base for base in _BASE_TYPES if issubclass(kind, base)), object)
-
-
-def allocator(kind: type) -> Any:
-    """Return the built-in ``__new__`` that creates an instance without running the class's own code."""
-    return BaseException.__new__ if issubclass(kind, BaseException) else base_type(kind).__new__
-
-
-def is_model(kind: type) -> bool:
-    """Return whether a class is a pydantic model."""
-    return hasattr(kind, "__pydantic_fields_set__")
-
-
 def model_fields(kind: Any) -> dict[str, Any]:
     """Return the types of a pydantic model's fields."""
     if not getattr(kind, "__pydantic_fields_complete__", kind.__pydantic_complete__) and kind.model_fields:
@@ -167,42 +131,11 @@ def model_fields(kind: Any) -> dict[str, Any]:
     return {name: field.annotation for name, field in kind.model_fields.items()}
 
 
-def slots_of(kind: type) -> dict[str, Any]:
-    """Return the descriptor of each slot of a class and its bases. An exception's ``args`` count as one."""
-    slots = {
-        name: one
-        for base in reversed(kind.__mro__)
-        for name, one in vars(base).items()
-        if type(one) is types.MemberDescriptorType and one.__objclass__ is base and name == one.__name__
-    }
-    return slots | {"args": vars(BaseException)["args"]} if issubclass(kind, BaseException) else slots
-
-
-def _has_declared_fields(kind: type) -> bool:
-    return (
-        dataclasses.is_dataclass(kind)
-        or is_model(kind)
-        or _is_typed_dict(kind)
-        or hasattr(kind, "__attrs_attrs__")
-        or (issubclass(kind, tuple) and hasattr(kind, "_fields"))
-    )
-
-
-def _is_typed_dict(kind: type) -> bool:
-    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")  # also from typing_extensions
-
-
-def _is_orm_row(kind: type) -> bool:
-    """Recognize the models of SQLAlchemy and SQLModel, and those of Django and the ORMs that follow it."""
-    is_active_record = hasattr(kind, "_meta") and hasattr(kind, "save") and not _has_declared_fields(kind)
-    return is_active_record or hasattr(kind, "_sa_class_manager")
-
-
 def _fields_of(kind: Any) -> dict[str, Any]:
     """Return the attributes that the instances of a class are known to have, with their types or a text."""
     if issubclass(kind, enum.Enum):
         return {name: _constant_text(one._value_) for name, one in kind.__members__.items()}
-    if kind.__module__.partition(".")[0] in sys.stdlib_module_names and not _has_declared_fields(kind):
+    if kind.__module__.partition(".")[0] in sys.stdlib_module_names and not has_declared_fields(kind):
         return {}
     hints = field_types(kind)
     if is_model(kind):
@@ -236,7 +169,7 @@ def _cached_properties(kind: type) -> dict[str, Any]:
 
 def _columns_of(kind: Any) -> dict[str, str]:
     """Return the column types of a Django or SQLAlchemy model, which annotations need not declare."""
-    if not _is_orm_row(kind):
+    if not is_orm_row(kind):
         return {}
     if (table := getattr(kind, "__table__", None)) is not None:
         return {f"column {one.key}": type(one.type).__name__ for one in table.columns}

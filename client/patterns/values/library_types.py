@@ -8,6 +8,7 @@ import base64
 import collections
 import datetime
 import functools
+import logging
 import pkgutil
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -60,6 +61,13 @@ def builder_for(name: str) -> Build:
         return form.builder(pkgutil.resolve_name(name))
 
 
+def checked_list(part: Any) -> list[Any]:
+    """Return a stored list. Raises TypeError otherwise, because iterating a ``range`` can fill the memory."""
+    if type(part) is not list:
+        raise TypeError(f"expected a list, got {type(part).__name__}")
+    return part
+
+
 def are_simple_datetimes(moments: Sequence[datetime.datetime]) -> bool:
     """Return whether all the datetimes have the form :data:`SIMPLE_DATETIME`."""
     zones = set(map(id, map(attrgetter("tzinfo"), moments)))
@@ -83,7 +91,7 @@ def _zone_form(arguments: Callable[[Any], Sequence[Any]], builder: Callable[[Any
 
     def with_list(kind: Any) -> Build:
         build = builder(kind)
-        return lambda args: build(*args)
+        return lambda args: build(*checked_list(args))
 
     return Form((lambda one: list(arguments(one)),), with_list, None)
 
@@ -109,14 +117,14 @@ def _reduced_args(zone: Any) -> Any:
 def _mapping_form(*getters: Callable[[Any], Any], builder: Callable[[Any], Build] = _first) -> Form:
     def with_items(kind: Any) -> Build:
         build = builder(kind)
-        return lambda keys, values, *rest: build(dict(zip(keys, values, strict=True)), *rest)
+        return lambda keys, values, *rest: build(dict(zip(checked_list(keys), values, strict=True)), *rest)
 
     return Form((list, lambda one: list(one.values()), *getters), with_items, _plain_mapping)
 
 
 def _plain_mapping(keys: list[Any], values: list[Any], *_: Any) -> Any:
     """Return a dict, or a list of pairs if the plain keys are unhashable or no longer distinct."""
-    pairs = [list(pair) for pair in zip(keys, values, strict=True)]
+    pairs = [list(pair) for pair in zip(checked_list(keys), values, strict=True)]
     try:
         plain: dict[Any, Any] = dict(pairs)
     except TypeError:
@@ -138,6 +146,33 @@ def _url_builder(kind: Any) -> Build:
     return lambda text: url if str(url := kind(text)) == text else kind(text, preserve_empty_path=True)
 
 
+def _from_list(kind: Any) -> Build:
+    return lambda items, *rest: kind(checked_list(items), *rest)
+
+
+def _logger_name(logger: logging.Logger) -> str:
+    if logging.getLogger(logger.name) is not logger:
+        raise ValueError("is not from logging.getLogger")
+    return logger.name
+
+
+def _array_dtype(array: Any) -> str:
+    if array.dtype.kind not in "biufcSUMm" or array.dtype.metadata or (array.ndim > 1 and not array.size):
+        raise ValueError("holds objects or records, or is an empty matrix")
+    return str(array.dtype.str)
+
+
+def _array_builder(kind: Any) -> Build:
+    def build(dtype: str, shape: list[int], data: bytes, is_fortran: bool, is_writeable: bool) -> Any:
+        flat = pkgutil.resolve_name("numpy.frombuffer")(data, dtype)
+        array = kind.copy(flat.reshape(checked_list(shape)), "F" if is_fortran else "C")
+        array.flags.writeable = is_writeable
+        _array_dtype(array)
+        return array
+
+    return build
+
+
 def _as_list(*parts: Any) -> list[Any]:
     return list(parts)
 
@@ -149,7 +184,6 @@ def _attributes_form(*names: str) -> Form:
 _TEXT_TYPES: Final = (
     *(
         "decimal.Decimal",
-        "fractions.Fraction",
         "uuid.UUID",
         "asyncpg.pgproto.pgproto.UUID",
         "uuid_utils.UUID",
@@ -165,13 +199,27 @@ _NUMPY_SCALAR_TYPES: Final = (
 FORMS: Final[Mapping[str, Form]] = {
     **dict.fromkeys(_TEXT_TYPES, Form((str,))),
     **dict.fromkeys(_NUMPY_SCALAR_TYPES, Form((methodcaller("item"),))),
-    **dict.fromkeys(("builtins.tuple", "builtins.set", "builtins.frozenset"), Form((list,))),
+    **dict.fromkeys(("builtins.tuple", "builtins.set", "builtins.frozenset"), Form((list,), _from_list)),
     **dict.fromkeys(("builtins.dict", "builtins.frozendict"), _mapping_form()),
     **dict.fromkeys(("collections.OrderedDict", "collections.Counter"), _mapping_form()),
     "collections.defaultdict": _mapping_form(_factory_name, builder=_with_factory),
-    "collections.deque": Form((list, attrgetter("maxlen"))),
+    "collections.deque": Form((list, attrgetter("maxlen")), _from_list),
     "builtins.bytes": Form((lambda one: base64.b64encode(one).decode(),), lambda _: base64.b64decode, None),
-    "builtins.bytearray": Form((bytes,)),
+    "builtins.bytearray": Form((bytes,), lambda kind: lambda data: kind(memoryview(data))),
+    "fractions.Fraction": Form((str,), lambda kind: lambda text: kind(*map(int, text.split("/")))),
+    "types.SimpleNamespace": Form((vars,), lambda kind: lambda state: kind(**state)),
+    "logging.Logger": Form((_logger_name,), lambda _: logging.getLogger),
+    "numpy.ndarray": Form(
+        (
+            _array_dtype,
+            lambda one: list(one.shape),
+            methodcaller("tobytes"),
+            attrgetter("flags.fnc"),
+            attrgetter("flags.writeable"),
+        ),
+        _array_builder,
+        lambda *parts: builder_for("numpy.ndarray")(*parts).tolist(),
+    ),
     "builtins.complex": _attributes_form("real", "imag"),
     "builtins.range": _attributes_form("start", "stop", "step"),
     "re.Pattern": Form((attrgetter("pattern"), attrgetter("flags")), lambda _: re.compile),
@@ -191,6 +239,8 @@ FORMS: Final[Mapping[str, Form]] = {
     "dateutil.tz.tz.tzutc": _zone_form(lambda _: ()),
     "dateutil.tz.tz.tzoffset": _zone_form(lambda one: (one.tzname(None), _offset_s(one))),
     "psycopg2.tz.FixedOffsetTimezone": _zone_form(lambda one: (_offset_s(one), one._name), _with_offset),
+    "pendulum.tz.timezone.Timezone": _zone_form(_zone_key),
+    "pendulum.tz.timezone.FixedTimezone": _zone_form(lambda one: (one.offset, one.name)),
     "bson.tz_util.FixedOffset": _zone_form(lambda one: (_offset_s(one), one.tzname(None)), _with_offset),
     "bson.int64.Int64": Form((int,)),
     "msgpack.ext.Timestamp": _attributes_form("seconds", "nanoseconds"),

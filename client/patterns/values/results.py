@@ -15,7 +15,8 @@ from typing import Any, Final
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.annotations import depends_on_receiver, receiver_class, return_type
-from pycluster.client.patterns.values.classes import AnnotatedClasses, digest_of, refusal_reason
+from pycluster.client.patterns.values.class_table import ClassTable
+from pycluster.client.patterns.values.classes import AnnotatedClasses, digest_of
 from pycluster.client.patterns.values.envelope import (
     FLAG_ERROR,
     FLAG_FINGERPRINT,
@@ -24,7 +25,9 @@ from pycluster.client.patterns.values.envelope import (
     Entry,
 )
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
+from pycluster.client.patterns.values.layouts import refusal_reason
 from pycluster.client.patterns.values.library_types import qualified_name
+from pycluster.client.patterns.values.refusals import RefusedTypeError
 from pycluster.client.patterns.values.serializers import (
     JSON,
     MSGPACK,
@@ -34,8 +37,8 @@ from pycluster.client.patterns.values.serializers import (
     has_only_plain_types,
 )
 from pycluster.client.patterns.values.state_reader import Read, exact_reader, plain_reader
-from pycluster.client.patterns.values.state_tags import ClassTable, Memo, OutdatedResultError
-from pycluster.client.patterns.values.state_writer import RefusedTypeError, StateWriter
+from pycluster.client.patterns.values.state_tags import Memo, OutdatedResultError
+from pycluster.client.patterns.values.state_writer import StateWriter
 
 RECEIVER_CLASSES_MAX: Final = 64
 """Maximum number of receiver classes for which a cached method memoizes its codec."""
@@ -182,7 +185,8 @@ class _TreeParser:
     """Parses the state format, and passes each node to a reader."""
 
     def __init__(self, read: Read) -> None:
-        self._read, self._decode_json = read, json.JSONDecoder(object_hook=read).raw_decode
+        self._read = read
+        self._scan_json = json.JSONDecoder(object_hook=read).scan_once  # type: ignore[attr-defined]
 
     def parse(self, code: int, payload: bytes) -> Any:
         try:
@@ -196,7 +200,10 @@ class _TreeParser:
     def _parse(self, code: int, payload: bytes) -> Any:
         if code == _MSGPACK_CODE:
             return MSGPACK.load_tree(payload, self._read)
-        return self._decode_json(payload.decode("utf-8", "surrogatepass"))[0]
+        value, end = self._scan_json(text := payload.decode("utf-8", "surrogatepass"), 0)
+        if end != len(text):
+            raise ValueError("data follows the value")
+        return value
 
 
 _shared_codec: Final = functools.lru_cache(maxsize=256)(ResultCodec)

@@ -11,8 +11,16 @@ from collections.abc import Callable, Iterable
 from itertools import repeat
 from typing import Any, Final
 
-from pycluster.client.patterns.values.classes import allocator, base_type, is_model, model_fields, slots_of
-from pycluster.client.patterns.values.library_types import FORMS, SIMPLE_DATETIME, Build, builder_for
+from pycluster.client.patterns.values.class_table import ClassTable
+from pycluster.client.patterns.values.classes import model_fields
+from pycluster.client.patterns.values.layouts import allocator, builtin_base, is_model, slots_of
+from pycluster.client.patterns.values.library_types import (
+    FORMS,
+    SIMPLE_DATETIME,
+    Build,
+    builder_for,
+    checked_list,
+)
 from pycluster.client.patterns.values.state_tags import (
     BASE,
     COLUMNS,
@@ -25,7 +33,6 @@ from pycluster.client.patterns.values.state_tags import (
     SETS,
     SLOTS,
     TAG,
-    ClassTable,
     Memo,
 )
 
@@ -80,33 +87,50 @@ def plain_reader(native: frozenset[str]) -> Read:
 
 def _parts_reader(build: Build) -> Read:
     return lambda node: (
-        build(*node[PARTS]) if PARTS in node else list(map(build, *node[COLUMNS], strict=True))
+        build(*checked_list(node[PARTS]))
+        if PARTS in node
+        else list(map(build, *_lists(node[COLUMNS]), strict=True))
     )
 
 
+def _lists(lists: Any) -> list[list[Any]]:
+    return list(map(checked_list, checked_list(lists)))
+
+
+def _checked_count(node: Node) -> int:
+    """Return the number of objects in a node. Raises ValueError unless every column has that length."""
+    columns = [*node[SLOTS].values(), *(node[name] for name in (COLUMNS, BASE) if name in node)]
+    if set(map(len, _lists(columns))) != {node[COUNT]}:
+        raise ValueError("the number of objects differs from the length of their columns")
+    return len(columns[0])
+
+
 def _read_dicts(node: Node) -> list[Node]:
-    return list(map(dict, map(zip, repeat(node[NAMES]), zip(*node[COLUMNS], strict=True))))
+    return list(map(dict, map(zip, repeat(node[NAMES]), zip(*_lists(node[COLUMNS]), strict=True))))
 
 
 def _read_lists(node: Node) -> list[list[Any]]:
-    return list(map(list, zip(*node[COLUMNS], strict=True)))
+    return list(map(list, zip(*_lists(node[COLUMNS]), strict=True)))
 
 
 _TABLE_READERS: Final[dict[str, Read]] = {DICTS: _read_dicts, LISTS: _read_lists}
 
 
 def _read_copies(kind: Any, node: Node) -> list[Any]:
-    return list(map(kind.copy, map(list(map(kind, node[NAMES])).__getitem__, node[COLUMNS])))
+    return list(
+        map(kind.copy, map(list(map(kind, _lists(node[NAMES]))).__getitem__, checked_list(node[COLUMNS])))
+    )
 
 
 def _object_reader(kind: type) -> Read:
-    base, setters = base_type(kind), {name: slot.__set__ for name, slot in slots_of(kind).items()}
-    new, fields = allocator(kind), set(model_fields(kind)) if is_model(kind) else None
+    base, setters = builtin_base(kind), {name: slot.__set__ for name, slot in slots_of(kind).items()}
+    new: Any = allocator(kind) if base is None else base.build
+    fields = set(model_fields(kind)) if is_model(kind) else None
     set_fields, set_extra, set_private = (setters.get(name, _set_attribute) for name in MODEL_SLOTS)
 
     def read_many(node: Node) -> list[Any]:
-        kinds = repeat(kind, node[COUNT])
-        many = list(map(new, kinds) if base is object else map(new, kinds, node[BASE], strict=True))
+        kinds = repeat(kind, _checked_count(node))
+        many = list(map(new, kinds) if base is None else map(new, kinds, node[BASE], strict=True))
         if COLUMNS in node:
             _exhaust(map(_set_attribute, many, repeat("__dict__", len(many)), node[COLUMNS], strict=True))
         for name, column in node[SLOTS].items():
@@ -116,7 +140,7 @@ def _object_reader(kind: type) -> Read:
     def read(node: Node) -> Any:
         if COUNT in node:
             return read_many(node)
-        one = new(kind) if base is object else new(kind, node.pop(BASE))
+        one = new(kind) if base is None else new(kind, node.pop(BASE))
         if SLOTS in node:
             for name, value in node.pop(SLOTS).items():
                 setters[name](one, value)
@@ -147,7 +171,8 @@ def _build_plain(tag: str, is_native: bool, *parts: Any) -> Any:
 def _plain_objects(tag: str, node: Node) -> Any:
     if BASE in node:
         return node[BASE]
-    states = node.get(COLUMNS) or [{} for _ in range(node[COUNT])]
+    count = _checked_count(node)
+    states = node.get(COLUMNS) or [{} for _ in range(count)]
     return [
         _plain_object(tag, state, {name: column[index] for name, column in node[SLOTS].items()})
         for index, state in enumerate(states)

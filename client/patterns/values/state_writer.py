@@ -6,18 +6,19 @@ format.
 """
 
 import enum
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from itertools import chain
 from operator import attrgetter
 from typing import Any, Final
 
-from pycluster.client.patterns.values.classes import (
-    SCALAR_TYPES,
-    base_type,
-    class_tag,
+from pycluster.client.patterns.values.class_table import ClassTable
+from pycluster.client.patterns.values.classes import SCALAR_TYPES, class_tag, model_fields
+from pycluster.client.patterns.values.layouts import (
+    builtin_base,
+    has_declared_fields,
+    has_own_pickling,
     is_model,
-    model_fields,
-    refusal_reason,
+    slot_values,
     slots_of,
 )
 from pycluster.client.patterns.values.library_types import (
@@ -26,8 +27,8 @@ from pycluster.client.patterns.values.library_types import (
     SIMPLE_DATETIME,
     are_simple_datetimes,
     form_name,
-    qualified_name,
 )
+from pycluster.client.patterns.values.refusals import RefusedTypeError
 from pycluster.client.patterns.values.state_tags import (
     BASE,
     COLUMNS,
@@ -40,7 +41,6 @@ from pycluster.client.patterns.values.state_tags import (
     SETS,
     SLOTS,
     TAG,
-    ClassTable,
     Memo,
 )
 
@@ -48,38 +48,8 @@ type Write = Callable[[Any], Any]
 
 COLUMN_LENGTH_MIN: Final = 16
 _TEXT_TYPE: Final = frozenset({str})
-_NOT_ADMITTED: Final = "no annotation names; annotate the function, such as `-> list[User]`, or the attribute"
 _ATTRS_HASH: Final = "_attrs_cached_hash"
 _SPECIAL_ATTRIBUTES: Final = frozenset({"__orig_class__", _ATTRS_HASH, TAG, SLOTS, BASE, COUNT})
-_BASE_VALUES: Final[Mapping[type, Write]] = {
-    str: str.__str__,
-    int: int.__int__,
-    float: float.__float__,
-    bytes: bytes.__bytes__,
-    tuple: lambda one: list(tuple.__iter__(one)),
-}
-
-
-class RefusedTypeError(Exception):
-    """A result contains an instance of ``kind`` that cannot be stored exactly."""
-
-    def __init__(self, kind: type, reason: str) -> None:
-        super().__init__(kind, reason)
-        self.kind, self.reason = kind, reason
-
-    def describe(self, result: Any) -> str:
-        """Return the reason, with the path from ``result`` to the first instance."""
-        pending, visited = [("value", result)], set[int]()
-        while pending:
-            path, value = pending.pop()
-            if type(value) is self.kind:
-                break
-            if id(value) not in visited:
-                visited.add(id(value))
-                pending += reversed([(path + step, child) for step, child in _children(value)])
-        else:
-            path = "a part of the value"
-        return f"{path} is {qualified_name(self.kind).removeprefix('builtins.')}, which {self.reason}"
 
 
 class StateWriter:
@@ -111,13 +81,15 @@ class StateWriter:
             return self._write_datetime
         if name is not None:
             return lambda one: self._write_parts(name, one)
-        if (reason := refusal_reason(kind)) is None and self._classes.admits(kind):
+        if not self._is_exact and issubclass(kind, dict | list) and not has_declared_fields(kind):
+            return lambda one: self.write(dict(one) if isinstance(one, dict) else list(one))
+        if (reason := self._classes.refusal(kind)) is None:
             if not self._classes.register(tag := class_tag(kind), kind):
                 raise RefusedTypeError(kind, "has the name of another class")
             return _enum_writer(tag, kind) if issubclass(kind, enum.Enum) else self._object_writer(tag, kind)
-        if not self._is_exact and (convert := _base_converter(kind)) is not None:
-            return lambda one: self.write(convert(one))
-        raise RefusedTypeError(kind, reason or _NOT_ADMITTED)
+        if not self._is_exact and (base := builtin_base(kind)) and base.kind in (str, int, float):
+            return base.extract
+        raise RefusedTypeError(kind, reason)
 
     def _write_list(self, items: list[Any]) -> Any:
         if (kinds := set(map(type, items))) <= self._scalars:
@@ -153,21 +125,25 @@ class StateWriter:
         return {TAG: name, PARTS: self._write_list(parts)}
 
     def _object_writer(self, tag: str, kind: type) -> Write:
-        has_dict, slots, base = bool(kind.__dictoffset__), slots_of(kind), base_type(kind)
+        has_dict, slots, base = bool(kind.__dictoffset__), slots_of(kind), builtin_base(kind)
         usual = (
             dict(zip(MODEL_SLOTS, (set(model_fields(kind)), None, None), strict=True))
             if is_model(kind)
             else {}
         )
 
+        may_cache_hash = _may_cache_hash(kind)
+
         def write(one: Any) -> Any:
+            if may_cache_hash:
+                _check_no_cached_hash(one, slots)
             state = one.__dict__ if has_dict else {}
             node = self._write_values(state if _is_ordinary(state) else _portable_state(kind, state))
             node[TAG] = tag
-            if slots and (values := _slot_values(one, slots)) != usual:
+            if slots and (values := _portable_slots(one, slots)) != usual:
                 node[SLOTS] = self._write_values(values)
-            if base is not object:
-                node[BASE] = self.write(_BASE_VALUES[base](one))
+            if base is not None:
+                node[BASE] = self.write(base.extract(one))
             return node
 
         return write
@@ -189,7 +165,9 @@ class StateWriter:
             return {TAG: name, COLUMNS: list(map(self._write_list, columns))}
         self.write(items[0])  # checks and registers the class
         tag = self._classes.tags.get(kind)
-        return None if tag is None or issubclass(kind, enum.Enum) else self._object_columns(tag, kind, items)
+        if tag is None or issubclass(kind, enum.Enum) or _may_cache_hash(kind):
+            return None
+        return self._object_columns(tag, kind, items)
 
     def _list_columns(self, items: list[list[Any]]) -> Any:
         if self._scalars.issuperset(map(type, chain.from_iterable(items))):
@@ -218,9 +196,9 @@ class StateWriter:
                 return None
             node[COLUMNS] = table
         node[SLOTS] = self._write_values(columns)
-        if (base := base_type(kind)) is not object:
-            node[BASE] = self._write_list(list(map(_BASE_VALUES[base], items)))
-        return node
+        if (base := builtin_base(kind)) is not None:
+            node[BASE] = self._write_list(list(map(base.extract, items)))
+        return node if columns or COLUMNS in node or BASE in node else None  # a column must confirm the count
 
 
 def _enum_writer(tag: str, kind: type[enum.Enum]) -> Write:
@@ -254,33 +232,22 @@ def _portable_state(kind: type, state: dict[Any, Any]) -> dict[str, Any]:
     return kept | {_ATTRS_HASH: None} if _ATTRS_HASH in state else kept
 
 
-def _slot_values(instance: object, slots: Mapping[str, Any]) -> dict[str, Any]:
-    values = {}
-    for name, slot in slots.items():
-        try:
-            values[name] = None if name == _ATTRS_HASH else slot.__get__(instance)
-        except AttributeError:  # an empty slot stays empty
-            continue
-    return values
+def _portable_slots(instance: object, slots: Mapping[str, Any]) -> dict[str, Any]:
+    values = slot_values(instance, slots)
+    return values | {_ATTRS_HASH: None} if _ATTRS_HASH in values else values
 
 
-def _base_converter(kind: type) -> Write | None:
-    for base in (dict, list):
-        if issubclass(kind, base):
-            return base
-    return _BASE_VALUES[base_type(kind)] if issubclass(kind, (str, int, float)) else None
+def _may_cache_hash(kind: Any) -> bool:
+    is_plain_class = not has_declared_fields(kind) and builtin_base(kind) is None
+    return is_plain_class and has_own_pickling(kind) and kind.__hash__ not in (None, object.__hash__)
 
 
-def _children(value: Any) -> Iterator[tuple[str, Any]]:
-    """Yield the parts of a value, each with the expression that selects it."""
-    if isinstance(value, dict | frozendict):
-        yield from ((".keys()", key) for key in value)
-        yield from ((f"[{key!r}]", item) for key, item in value.items())
-    elif (isinstance(value, Collection) and form_name(type(value))) or isinstance(value, list | tuple):
-        if not isinstance(value, bytes | bytearray | range | str):
-            yield from ((f"[{index}]", item) for index, item in enumerate(value))
-    elif hasattr(type(value), "tzinfo"):
-        yield ".tzinfo", value.tzinfo
-    elif not (isinstance(value, enum.Enum) or form_name(type(value)) or refusal_reason(type(value))):
-        state = {**getattr(value, "__dict__", {}), **_slot_values(value, slots_of(type(value)))}
-        yield from ((f".{name}", item) for name, item in state.items())
+def _check_no_cached_hash(instance: object, slots: Mapping[str, Any]) -> None:
+    """Refuse an instance that has memoized its hash, which may differ in another process."""
+    state = getattr(instance, "__dict__", {}) | slot_values(instance, slots)
+    tables = [state, *(one for one in state.values() if type(one) is dict)]
+    numbers = [
+        one for table in tables for name, one in table.items() if type(one) is int and "hash" in str(name)
+    ]
+    if any(hash(instance) in (one, hash(one)) for one in numbers):
+        raise RefusedTypeError(type(instance), "has memoized its hash, which differs between processes")

@@ -3,6 +3,7 @@
 import collections
 import datetime
 import enum
+import logging
 from typing import Any
 
 import pydantic
@@ -15,12 +16,16 @@ def state_of(value: Any) -> Any:
         return kind, value.value
     if isinstance(value, datetime.datetime | datetime.time):
         return kind, repr(value), value.fold, type(value.tzinfo), value.tzname()
+    if isinstance(value, logging.Logger):
+        return value
     if isinstance(value, dict):
         parts = [getattr(value, "default_factory", None), *(state_of(pair) for pair in value.items())]
     elif isinstance(value, set | frozenset):
         parts = sorted(map(state_of, value), key=repr)
     elif isinstance(value, list | tuple | collections.deque):
         parts = [getattr(value, "maxlen", None), *map(state_of, value)]
+    elif repr(value) == object.__repr__(value) and hasattr(value, "__dict__"):
+        parts = [state_of(vars(value))]
     elif not isinstance(value, pydantic.BaseModel):
         parts = [repr(value)]
     slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ())]

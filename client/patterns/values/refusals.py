@@ -1,0 +1,47 @@
+"""Reports which part of a result cannot be stored."""
+
+import enum
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from pycluster.client.patterns.values.layouts import refusal_reason, slot_values, slots_of
+from pycluster.client.patterns.values.library_types import form_name, qualified_name
+
+
+class RefusedTypeError(Exception):
+    """A result contains an instance of ``kind`` that cannot be stored exactly."""
+
+    def __init__(self, kind: type, reason: str) -> None:
+        super().__init__(kind, reason)
+        self.kind, self.reason = kind, reason
+
+    def describe(self, result: Any) -> str:
+        """Return the reason, with the path from ``result`` to the first instance."""
+        pending, visited = [("value", result)], set[int]()
+        while pending:
+            path, value = pending.pop()
+            if type(value) is self.kind:
+                break
+            if id(value) not in visited:
+                visited.add(id(value))
+                pending += reversed([(path + step, child) for step, child in _children(value)])
+        else:
+            path = "a part of the value"
+        return f"{path} is {qualified_name(self.kind).removeprefix('builtins.')}, which {self.reason}"
+
+
+def _children(value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the parts of a value, each with the expression that selects it."""
+    if isinstance(value, dict | frozendict):
+        yield from ((".keys()", key) for key in value)
+        yield from ((f"[{key!r}]", item) for key, item in value.items())
+    elif (isinstance(value, Collection) and form_name(type(value))) or isinstance(value, list | tuple):
+        if not isinstance(value, bytes | bytearray | range | str) and not hasattr(value, "dtype"):
+            yield from ((f"[{index}]", item) for index, item in enumerate(value))
+    elif hasattr(type(value), "tzinfo"):
+        yield ".tzinfo", value.tzinfo
+    elif not (
+        isinstance(value, enum.Enum) or form_name(type(value)) or refusal_reason(type(value), is_derived=True)
+    ):
+        state = {**getattr(value, "__dict__", {}), **slot_values(value, slots_of(type(value)))}
+        yield from ((f".{name}", item) for name, item in state.items())
