@@ -6,6 +6,7 @@ patterns can remain.
 
 import annotationlib
 import inspect
+import itertools
 import re
 import string
 import uuid
@@ -13,23 +14,30 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError, WrongTypeError, raise_first_error
-from pycluster.client.patterns.cache import unwritten
+from pycluster.client.patterns.errors import PatternError
 from pycluster.client.patterns.steps.scan_deletion import ScanDeletion, escape_glob
 from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
+from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
     FLAG_JOURNALED,
     FLAG_UNWRITTEN,
     HEADER_BYTES,
     MAGIC,
     LoadLock,
+    parse_if_value,
+    replace_id,
 )
+from pycluster.runtime import clock
 
+SWAP_BATCH_SIZE: Final = 50
+"""The number of values that are in memory at once if the user may not run scripts."""
+ATTEMPTS_MAX: Final = 8
 _LOCK_START: Final = LoadLock(b"").raw
 _LOAD_DURATION: Final = slice(12, 16)
 _SEPARATOR_FREE_ANNOTATIONS: Final = (int, "int", uuid.UUID, "UUID", "uuid.UUID")
 
-# A refresh of a value from `set` gives it the ID (0, N). Changing N prevents that refresh from being stored.
+# A refresh gives a value the ID (0, N). Changing N keeps the value, but the refresh is not stored.
 _DELETE_SCRIPT: Final = Script(
     f"""
 local start = redis.pcall('GETRANGE', KEYS[1], 0, {HEADER_BYTES - 1})
@@ -89,18 +97,55 @@ class ResultDeletion(ScanDeletion):
 
 
 def _delete_without_script(keys: list[str]) -> Steps[int]:
-    """Check and delete in two steps, between which ``set`` can store a value that is then deleted too."""
-    replies = yield SendAll([read_request("GETRANGE", key, 0, HEADER_BYTES - 1) for key in keys])
-    starts = raise_first_error([b"" if isinstance(one, WrongTypeError) else one for one in replies])
-    loaded = {key: start for key, start in zip(keys, starts, strict=True) if _is_from_loader(start)}
-    yield from unwritten.delete_values([*loaded])
-    return sum(not start.startswith(_LOCK_START) for start in loaded.values())
+    """Do the script's work by compare-and-set, and examine a key again if it has changed meanwhile."""
+    cas, deleted = CompareAndSet(), 0
+    starts = yield from _read_strings("GETRANGE", keys, 0, HEADER_BYTES - 1)
+    keys = [key for key, start in zip(keys, starts, strict=True) if _may_need_change(start)]
+    for pending in map(list, itertools.batched(keys, SWAP_BATCH_SIZE, strict=False)):
+        for _ in range(ATTEMPTS_MAX):
+            values = yield from _read_strings("GET", pending)
+            swaps = [swap for swap in map(_swap_for, pending, values, strict=True) if swap is not None]
+            outcomes = list(zip(swaps, (yield from cas.swap_many(swaps)), strict=True))
+            deleted += sum(is_done and _deletes_result(swap) for swap, is_done in outcomes)
+            if not (pending := [swap.key for swap, is_done in outcomes if not is_done]):
+                break
+        else:
+            raise PatternError(
+                f"clear() could not delete {pending[0]!r}, because it keeps changing; "
+                "call clear() again, or allow the user to run scripts"
+            )
+    return deleted
+
+
+def _read_strings(command: str, keys: list[str], *args: int) -> Steps[list[bytes]]:
+    replies = yield SendAll([read_request(command, key, *args) for key in keys])
+    return raise_first_error(
+        [b"" if one is None or isinstance(one, WrongTypeError) else one for one in replies]
+    )
+
+
+def _may_need_change(start: bytes) -> bool:
+    if len(start) < HEADER_BYTES or start[0] != MAGIC or start[2] & FLAG_UNWRITTEN:
+        return False
+    return _is_from_loader(start) or bool(start[2] & FLAG_JOURNALED)
 
 
 def _is_from_loader(start: bytes) -> bool:
-    if len(start) < HEADER_BYTES or start[0] != MAGIC or start[2] & FLAG_UNWRITTEN:
-        return False
     return start.startswith(_LOCK_START) or any(start[_LOAD_DURATION])
+
+
+def _swap_for(key: str, raw: bytes) -> Swap | None:
+    if not _may_need_change(raw):
+        return None
+    if _is_from_loader(raw):
+        return Swap(key, raw)
+    if (entry := parse_if_value(raw)) is None or not entry.has_unique_id:
+        return None
+    return Swap(key, raw, replace_id(entry, (0, int(clock.new_token(), 16))), None)
+
+
+def _deletes_result(swap: Swap) -> bool:
+    return swap.value is None and not (swap.expected or b"").startswith(_LOCK_START)
 
 
 def _template_regex(template: str, function: Callable[..., Any]) -> str:

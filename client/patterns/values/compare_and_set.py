@@ -119,7 +119,7 @@ def _request(swap: Swap, is_scripted: bool) -> Request[Any]:
     entry = parse_if_value(expected)
     head_bytes = len(expected) if entry is None else entry.body_offset
     # The ID from `with_unique_id` identifies a value, so the server need not hash the body.
-    is_unique = entry is not None and entry.entry_id is not None and entry.entry_id[0] == 0
+    is_unique = entry is not None and entry.has_unique_id
     digest = hashlib.sha1(expected[:head_bytes] if is_unique else expected, usedforsecurity=False).hexdigest()
     condition = digest, head_bytes - 1 if is_unique else -1
     if value is None:

@@ -117,6 +117,11 @@ class Entry:
         time_ms, number = _ENTRY_ID_STRUCT.unpack_from(self.raw, self.body_offset - _ENTRY_ID_STRUCT.size)
         return time_ms, number
 
+    @property
+    def has_unique_id(self) -> bool:
+        """Whether the value's ID is from :func:`with_unique_id`, and not that of a journal entry."""
+        return (entry_id := self.entry_id) is not None and entry_id[0] == 0
+
     def payload(self) -> bytes:
         """Return the serialized value, decompressed if necessary. Raises UnreadableValueError."""
         if not self.flags & (FLAG_COMPRESSED | FLAG_JOURNALED):  # the usual case, without two property calls
@@ -253,14 +258,22 @@ def fresh_until_of(start: bytes) -> int | None:
 
 
 def with_unique_id(raw: bytes, number: int) -> bytes:
-    """Return the envelope with a journal entry ID. Unless it has one, it gets ``(0, number)``, which precedes
-    the ID of every real journal entry.
+    """Return the envelope with the ID ``(0, number)``, which precedes the ID of every real journal entry.
+
+    An envelope keeps its ID if that has this form already, or if its change is not written yet.
     """
     entry = parse_envelope(raw)
-    if not isinstance(entry, Entry) or entry.entry_id is not None:
+    if not isinstance(entry, Entry) or entry.flags & FLAG_UNWRITTEN or entry.has_unique_id:
         return raw
-    flags, offset = bytes([entry.flags | FLAG_JOURNALED]), entry.body_offset
-    return b"".join((raw[:2], flags, raw[3:offset], _ENTRY_ID_STRUCT.pack(0, number), raw[offset:]))
+    return replace_id(entry, (0, number))
+
+
+def replace_id(entry: Entry, entry_id: tuple[int, int]) -> bytes:
+    """Return the envelope with this journal entry ID."""
+    raw, offset = entry.raw, entry.body_offset
+    start = offset - _ENTRY_ID_STRUCT.size if entry.flags & FLAG_JOURNALED else offset
+    flags = bytes([entry.flags | FLAG_JOURNALED])
+    return b"".join((raw[:2], flags, raw[3:start], _ENTRY_ID_STRUCT.pack(*entry_id), raw[offset:]))
 
 
 def stored_tags(raw: bytes) -> bytes:

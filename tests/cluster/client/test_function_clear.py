@@ -15,7 +15,8 @@ from pycluster.client.patterns import AsyncCache, Cache, NearCache
 from pycluster.client.patterns.cache import result_deletion
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN
+from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, pack_envelope
+from pycluster.runtime import clock
 
 DATABASE = {"version": 0}
 
@@ -83,13 +84,30 @@ def test_result_that_is_loading_during_a_clear_is_not_stored(cache: Cache) -> No
     assert (function(), cache.get("loading")) == (0, None)
 
 
-def test_refresh_of_a_set_value_during_a_clear_is_not_stored(cache: Cache) -> None:
+@pytest.mark.usefixtures("with_and_without_scripts")
+@pytest.mark.parametrize("entry_id", [None, (1, 2)], ids=["set", "settled write-behind"])
+def test_refresh_during_a_clear_is_not_stored(cache: Cache, entry_id: tuple[int, int] | None) -> None:
     @cache.cached(600, key="refreshing", refresh_ahead=599)
     def function() -> int:
         return function.clear()
 
-    cache.set("refreshing", 7, 60)
+    raw = pack_envelope(b"7", code=ord("j"), fresh_until_ms=clock.unix_ms() + 60_000, entry_id=entry_id)
+    cache._driver.client.set(function.key(), raw, px=60_000)
     assert (function(), cache.get("refreshing")) == (0, 7)
+
+
+@pytest.mark.parametrize("with_and_without_scripts", ["no script"], indirect=True)
+@pytest.mark.usefixtures("with_and_without_scripts")
+def test_clear_without_scripts_keeps_a_concurrent_set(cache: Cache, monkeypatch: pytest.MonkeyPatch) -> None:
+    function, swap_for = cache.cached(60, key="row:{_number}")(version), result_deletion._swap_for
+
+    def set_after_read(key: str, raw: bytes) -> Any:
+        cache.set("row:1", 7, 60)
+        return swap_for(key, raw)
+
+    function(1)
+    monkeypatch.setattr(result_deletion, "_swap_for", set_after_read)
+    assert (function.clear(), cache.get("row:1")) == (0, 7)
 
 
 def test_clear_needs_keys_with_a_fixed_prefix(cache: Cache) -> None:
