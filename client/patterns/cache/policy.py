@@ -157,7 +157,7 @@ class Policy:
         Source: Vattani, Chierichetti, Lowenstein, "Optimal Probabilistic Cache Stampede Prevention".
         """
         remaining_ms = entry.fresh_until_ms - now_ms
-        if entry.flags & FLAG_JOURNALED and remaining_ms > 0 and _has_refresh_id(entry):
+        if entry.flags & FLAG_JOURNALED and remaining_ms > 0 and entry.has_unique_id:
             return False  # another caller's refresh has marked the value as fresh
         if remaining_ms <= self.ahead_ms:
             return not entry.flags & FLAG_UNWRITTEN
@@ -166,11 +166,6 @@ class Policy:
         return remaining_ms < window_ms * _NEGATIVE_LOG_RANDOM_MAX and remaining_ms <= window_ms * -math.log(
             1.0 - random_fraction
         )
-
-
-def _has_refresh_id(entry: Entry) -> bool:
-    """Return whether the value's ID is from ``with_unique_id``, and not that of a journal entry."""
-    return entry.entry_id is not None and entry.entry_id[0] == 0
 
 
 def _exception_classes(errors: type[Exception] | Iterable[type[Exception]]) -> tuple[type[Exception], ...]:
