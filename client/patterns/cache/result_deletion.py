@@ -119,9 +119,8 @@ def _delete_without_script(keys: list[str]) -> Steps[int]:
 
 def _read_strings(command: str, keys: list[str], *args: int) -> Steps[list[bytes]]:
     replies = yield SendAll([read_request(command, key, *args) for key in keys])
-    return raise_first_error(
-        [b"" if one is None or isinstance(one, WrongTypeError) else one for one in replies]
-    )
+    strings = [b"" if one is None or isinstance(one, WrongTypeError) else one for one in replies]
+    return list(raise_first_error(strings))
 
 
 def _may_need_change(start: bytes) -> bool:
