@@ -22,7 +22,18 @@ _INITIALIZERS: Final = (
     "__getattr__",  # implements the cached properties of an attrs class with slots
 )
 _FRAMEWORKS: Final = frozenset(
-    {"builtins", "abc", "typing", "enum", "attr", "dataclasses", "pydantic", "pydantic_core", "pycluster"}
+    {
+        "builtins",
+        "abc",
+        "typing",
+        "enum",
+        "attr",
+        "dataclasses",
+        "logging",
+        "pydantic",
+        "pydantic_core",
+        "pycluster",
+    }
 )
 
 type Reference = tuple[Any, type]
