@@ -15,7 +15,7 @@ from pycluster.client.patterns.cache.background import (
     check_immutable,
     pin_loader,
 )
-from pycluster.client.patterns.cache.batch_load import BatchLoad
+from pycluster.client.patterns.cache.batch_load import BatchLoad, check_mapping
 from pycluster.client.patterns.cache.cached_function import (
     CachedFunction,
     DecoratedFunction,
@@ -111,7 +111,7 @@ class AsyncCached[**P, R](DecoratedFunction):
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the full cluster key for these arguments, including the prefix."""
-        return self._identify(self._bound + args, kwargs)[0]
+        return self._site.key(self._bound + args, kwargs)
 
     @overload
     def __get__(self, instance: None, owner: type) -> Self: ...
@@ -301,14 +301,15 @@ class AsyncCache:
             policy: See :class:`~pycluster.client.patterns.cache.policy.PolicySettings`.
 
         Raises:
-            UsageError: ``key`` has no placeholder for the identifier, or a tag has one.
+            UsageError: ``key`` has no placeholder for the identifier, a tag has one, or ``loader`` does not
+                return a mapping.
         """
         batch_keys = BatchKeys(self.prefix, key, tags)
         if isinstance(guard, GuardCheck):
             raise UsageError("get_or_load_many() checks each identifier: pass the guard without for_id()")
         names = list(dict.fromkeys(keys))
         if not self.enabled:
-            return dict(await loader(names))
+            return dict(check_mapping(await loader(names)))
         cache_policy = Policy.of(ttl, **policy)
         common = cache_policy, codec_of_loader(loader, cache_policy.version, many=True)
         request = {

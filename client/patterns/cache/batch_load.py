@@ -6,11 +6,11 @@ loads the values that no other caller is loading, and waits only once it holds n
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextvars import ContextVar
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import attrs
 
-from pycluster.client.errors import ClusterError
+from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
 from pycluster.client.patterns.cache.holders import running_loader
 from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, Claim, holder_count
@@ -127,7 +127,7 @@ class BatchLoad:
         def load() -> Steps[Results]:
             self.missing = list(hits)
             first = self.requests[self.missing[0]]
-            loaded = yield CallLoader(first.key, first.policy.cancel_after_ms)
+            loaded = check_mapping((yield CallLoader(first.key, first.policy.cancel_after_ms)))
             return {
                 name: Result(loaded[name]) if name in loaded else Result(_ABSENT, KeyError()) for name in hits
             }
@@ -300,8 +300,8 @@ class BatchLoad:
         try:
             try:
                 with running_loader():
-                    loaded: Mapping[Any, Any] = yield CallLoader(
-                        first.key, first.policy.cancel_after_ms, renewal
+                    loaded = check_mapping(
+                        (yield CallLoader(first.key, first.policy.cancel_after_ms, renewal))
                     )
             finally:
                 _active_flights.set(outer)
@@ -367,3 +367,13 @@ class BatchLoad:
 def _ensure_versions(request: CacheRequest) -> Steps[bytes]:
     """Return the encoded tag versions that all values of a batch share."""
     return request.tags.without_variant().ensure_versions(request.policy.ttl_ms + request.policy.stale_ms)
+
+
+def check_mapping(loaded: Any) -> Mapping[Any, Any]:
+    """Return a batch loader's result. Raises UsageError unless ``dict`` would take it for a mapping."""
+    if not hasattr(loaded, "keys"):
+        raise UsageError(
+            "the loader of get_or_load_many() must return a mapping of identifiers to values, such as "
+            f"{{row.id: row for row in rows}}, not {type(loaded).__name__}"
+        )
+    return cast(Mapping[Any, Any], loaded)

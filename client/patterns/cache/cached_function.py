@@ -115,6 +115,8 @@ class CachedFunction:
         self._keys = CallKeys(function, key, tags, prefix, registry, ignore)
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
+        self.key = self._keys.key
+        """Builds the key that ``invalidate`` deletes."""
         self._prefix, self._policy, self._template = prefix, policy, key
         self.counts = FUNCTION_TOTALS.add(self, _module_of(function), self._name)
         self.results = FunctionResults(function, serializer, policy.version)

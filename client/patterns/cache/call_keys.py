@@ -1,10 +1,9 @@
 """Builds the cache key and tags of a call from its arguments."""
 
 import inspect
-import json
 import string
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
@@ -12,13 +11,15 @@ from pycluster.client.patterns.cache.arguments import (
     PRIMITIVE_TYPES,
     NoEncodingError,
     encode_argument,
-    has_encoding,
     shorten,
 )
+from pycluster.client.patterns.cache.key_errors import argument_error, check_default_key
 from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
 from pycluster.client.patterns.cache.naming import FunctionName, FunctionRegistry, signature_of
-from pycluster.client.patterns.cache.tags import encode_variant
+from pycluster.client.patterns.cache.omitted_parameters import OmittedParameters
+from pycluster.client.patterns.cache.tags import encode_variant, extend_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
+from pycluster.client.patterns.cache.wrappers import Positions, positions_of
 
 _MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
@@ -60,12 +61,19 @@ class CallKeys:
         self._function = function_name = FunctionName.of(function, self._ignore)
         parameters = self._signature.parameters
         self._keyed = tuple(name for name in parameters if name not in self._ignore)
+        self._in_key = (
+            self._keyed if template is None else tuple(map(parameter_of, placeholder_names(template)))
+        )
+        positions = positions_of(function)
+        self._omitted = OmittedParameters(function_name.text, self._signature, self._in_key, positions)
+        if len(self._keyed) < len(parameters):
+            self._omitted.require_names()
         self._inputs: dict[str, None] = dict.fromkeys(self._keyed if template is None else ())
         for text in (*(() if template is None else (template,)), *tags):
             self._add_template(text)
         self._check_ignore(template)
         if template is None:
-            self._check_default_key()
+            check_default_key(function_name, self._signature, self._ignore)
         if registry is not None:
             if template is None:
                 registry.add(function_name)
@@ -83,18 +91,24 @@ class CallKeys:
         self._prefix, self._start = prefix, prefix + self.fixed_prefix
         self._variant = encode_variant(function_name.marks)
         self._variadic = next((one.name for one in parameters.values() if one.kind is one.VAR_POSITIONAL), "")
+        self._is_wrapped = positions is not Positions.KEPT
+        self.identify = self._identify_wrapped if self._is_wrapped else self._identify
+        """Returns a call's key, and its :attr:`Tags.variant`, which tells apart calls with the same key."""
 
     def key(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
-        """Return the key for a call. Raises UsageError, or TypeError if the arguments do not fit the
-        signature.
-        """
-        return self.identify(args, kwargs)[0]
+        """Return the key that ``invalidate`` deletes. Arguments that the key omits are optional.
 
-    def identify(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
-        """Like :meth:`key`, but also return the call's variant, which tells apart calls with the same key.
-
-        See :attr:`~pycluster.client.patterns.cache.tags.Tags.variant`.
+        Raises UsageError, or TypeError if the arguments do not fit the signature.
         """
+        self._omitted.check_reference(args, kwargs)
+        return self._identify(*self._complete(args, kwargs, self._in_key))[0]
+
+    def _identify_wrapped(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
+        marks = self._omitted.check_wrapped_call(args, kwargs)
+        key, variant = self._identify(args, kwargs)
+        return key, extend_variant(variant, marks) if marks else variant
+
+    def _identify(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
         if self._template is not None:
             text, variant = self._template.fill(self._bind(args, kwargs))
             return self._prefix + text, variant
@@ -108,7 +122,8 @@ class CallKeys:
         try:
             text, marks = encode_argument(list(args))
         except NoEncodingError as exc:
-            raise self._argument_error(dict(zip(self._keyed, args, strict=True)), exc) from None
+            arguments = dict(zip(self._keyed, args, strict=True))
+            raise argument_error(self._function, self._signature, self._ignore, arguments, exc) from None
         variant = encode_variant(self._function.marks + marks) if marks else self._variant
         return self._start + shorten(text[1:-1]), variant
 
@@ -163,7 +178,9 @@ class CallKeys:
 
         That rules out mutable arguments, and types whose values can equal others, such as 1.0 and True.
         """
-        if kwargs or len(args) != self._count or len(args) != len(self._inputs):
+        if self._is_wrapped and (marks := self._omitted.check_wrapped_call(args, kwargs)):
+            args = (*map(self._bind(args, kwargs).__getitem__, self._inputs), marks)
+        elif kwargs or len(args) != self._count or len(args) != len(self._inputs):
             args = tuple(map(self._bind(args, kwargs).__getitem__, self._inputs))
         for one in args:
             if type(one) not in _MEMOIZED_TYPES:
@@ -181,6 +198,7 @@ class CallKeys:
                     "parameter"
                 )
             used.add(name)
+            self._omitted.require_names()
         self._inputs = {name: None for name in parameters if name in used}
 
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -197,75 +215,32 @@ class CallKeys:
             else:
                 if not unused:
                     return named
+        if self._is_wrapped:  # the wrapper may supply the missing arguments
+            args, kwargs = self._complete(args, kwargs, self._inputs)
         bound = self._signature.bind(*args, **kwargs)
         bound.apply_defaults()
         return bound.arguments
 
+    def _complete(
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any], required: Collection[str]
+    ) -> tuple[tuple[Any, ...], Mapping[str, Any]]:
+        """Add None for each missing argument that has no default and is not in ``required``."""
+        for at, one in enumerate(self._signature.parameters.values()):
+            if one.name in required or one.default is not one.empty:
+                continue
+            if one.kind is one.POSITIONAL_ONLY and at == len(args):
+                args = (*args, None)
+            elif one.kind is one.KEYWORD_ONLY or (one.kind is one.POSITIONAL_OR_KEYWORD and at >= len(args)):
+                kwargs = {one.name: None, **kwargs}
+        return args, kwargs
+
     def _check_ignore(self, template: str | None) -> None:
         """Raise UsageError if ``ignore`` has a name that is unknown, or that the key template uses."""
-        used = set(map(parameter_of, placeholder_names(template or "")))
         for name in self._ignore:
             if name not in self._signature.parameters and name not in self._function.ignored:
                 raise UsageError(
                     f"ignore lists {name!r}, but {self._function.text} has no such parameter or captured "
                     "variable"
                 )
-            if name in used:
+            if name in self._in_key:
                 raise UsageError(f"ignore lists {name!r}, but the key {template!r} uses it; remove one")
-
-    def _check_default_key(self) -> None:
-        """Raise UsageError if the results depend on an object that may differ between processes."""
-        function, parameters = self._function, self._signature.parameters
-        if (receiver := next(iter(parameters), None)) in ("self", "cls") and receiver in self._keyed:
-            # A subclass can inherit the method, and override what it calls.
-            fields = (
-                ["self.__class__.__qualname__", "self.id"] if receiver == "self" else ["cls.__qualname__"]
-            )
-            condition = " if `id` identifies the object" if receiver == "self" else ""
-            suggestion = self._suggest([*fields, *self._keyed[1:]], condition)
-            raise UsageError(f"{function.text} is a method and needs an explicit key{suggestion}")
-        if "self" in function.unrepresentable:
-            raise UsageError(
-                f"{function.text} is bound to an object and needs an explicit key template that identifies "
-                "the object and has all parameters"
-            )
-        defaults = {name: parameters[name].default for name in self._keyed}
-        names = [
-            *function.unrepresentable,
-            *function.keyless,
-            *(
-                name
-                for name, one in defaults.items()
-                if one is not inspect.Parameter.empty and not has_encoding(one)
-            ),
-        ]
-        if names:
-            variables = [name.rpartition(".")[2] for name in names]
-            raise UsageError(
-                f"{function.text} depends on {' and '.join(names)}, which cannot be part of a cache key and "
-                f"may differ between processes; if the result is the same for every such object, pass "
-                f"{self._suggest_ignore(variables)}, and otherwise an explicit key template that identifies "
-                "the object and has all parameters"
-            )
-
-    def _argument_error(self, arguments: Mapping[str, Any], cause: NoEncodingError) -> UsageError:
-        refused = [name for name, value in arguments.items() if not has_encoding(value)]
-        suggestion = " template that identifies it"
-        if all(has_encoding(getattr(arguments[name], "id", NotImplemented)) for name in refused):
-            fields = [f"{name}.id" if name in refused else name for name in arguments]
-            suggestion = self._suggest(fields, " if `id` identifies the object")
-        return UsageError(
-            f"cannot derive a cache key for {self._function.text} from {' and '.join(refused)}, because "
-            f"{cause} has no exact encoding; if the result does not depend on it, pass "
-            f"{self._suggest_ignore(refused)}, and otherwise an explicit key{suggestion}"
-        )
-
-    def _suggest(self, fields: Sequence[str], condition: str) -> str:
-        """Suggest a key with these placeholders, unless the function also depends on captured values."""
-        if "[" in self._function.text or self._function.captured or "<lambda>" in self._function.text:
-            return " template that has all parameters and identifies the captured values"
-        placeholders = "".join(f":{{{field}}}" for field in fields)
-        return f', such as key="{self._function.text}{placeholders}"{condition}'
-
-    def _suggest_ignore(self, names: Sequence[str]) -> str:
-        return f"ignore={json.dumps(list(dict.fromkeys([*self._ignore, *names])), ensure_ascii=False)}"

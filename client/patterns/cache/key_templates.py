@@ -19,6 +19,7 @@ from pycluster.client.patterns.cache.arguments import (
     qualified_name,
     shorten,
 )
+from pycluster.client.patterns.cache.passed_connections import is_connection
 from pycluster.client.patterns.cache.tags import Tags, encode_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
 
@@ -84,7 +85,7 @@ class KeyTemplate:
                 if ADDRESS_TEXT in text and _has_address(value):
                     raise UsageError(
                         f"key template {self._template!r} formats {{{field}}} as a memory address, which "
-                        "different objects can share; name the attributes that identify it instead"
+                        f"different objects can share; {_remedy(field, value, offers_str=False)}"
                     )
             elif (kind := type(value)) is int or kind is uuid.UUID:
                 text = str(value)
@@ -108,7 +109,7 @@ class KeyTemplate:
         except NoEncodingError as exc:
             raise UsageError(
                 f"key template {self._template!r} cannot identify {{{field}}}, because {exc} has no exact "
-                f"encoding; name the attributes that identify it, or use {{{field}!s}} if its str does"
+                f"encoding; {_remedy(field, value, offers_str=ADDRESS_TEXT not in str(value))}"
             ) from None
         kind: type = type(value)
         if is_scalar(kind):
@@ -176,6 +177,14 @@ def placeholder_names(template: str) -> list[str]:
 def parameter_of(field: str) -> str:
     """Return the parameter in a placeholder's name, such as ``user`` in ``user.id``."""
     return field.partition(".")[0].partition("[")[0]
+
+
+def _remedy(field: str, value: Any, *, offers_str: bool) -> str:
+    """Return the advice for a placeholder that cannot identify its value."""
+    if is_connection(value):
+        return "remove the placeholder if the result is the same for every connection"
+    alternative = f", or use {{{field}!s}} if its str does" if offers_str else ""
+    return f"name the attributes that identify it{alternative}"
 
 
 def _repr_of_scalars(value: Any) -> str | None:

@@ -5,6 +5,7 @@ import dataclasses
 import functools
 import hashlib
 import inspect
+import itertools
 import logging
 import re
 import types
@@ -144,13 +145,16 @@ class FunctionName:
         except NoEncodingError:
             self.keyless.append(variable)
 
-    def _mark_defaults(self, function: types.FunctionType) -> None:
-        """Add the defaults of a nested function, which may differ each time that it is defined."""
+    def _mark_defaults(self, function: types.FunctionType, *, is_wrapped: bool) -> None:
+        """Add the defaults of a nested function, which may differ each time that it is defined.
+
+        The cached function has the parameters of a function that it wraps, so calls check those defaults.
+        """
         defaults = FunctionName("", ignore=self._ignore, enclosing=(*self._enclosing, function))
         for parameter, default in _defaults(function).items():
             defaults._add(parameter, default, is_captured=True)
         self.marks += defaults.text + defaults.marks
-        self.keyless += defaults.keyless
+        self.keyless += [] if is_wrapped else defaults.keyless
         self.ignored |= defaults.ignored
 
     def _encode(self, variable: str, value: Any) -> Encoding | None:
@@ -164,7 +168,9 @@ class FunctionName:
                 return qualified_name(value), ""
             inner = FunctionName.of(value, self._ignore, self._enclosing)
             if isinstance(value, types.FunctionType) and "<" in inner.text and value.__name__ != "<lambda>":
-                inner._mark_defaults(value)
+                chain = itertools.pairwise((*self._enclosing, value))
+                is_wrapped = all(getattr(outer, "__wrapped__", None) is one for outer, one in chain)
+                inner._mark_defaults(value, is_wrapped=is_wrapped)
             for parameter, default in _bound_defaults(value).items():
                 inner._add(parameter, default, is_captured=True)
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]

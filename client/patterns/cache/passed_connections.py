@@ -1,7 +1,10 @@
-"""Detects a cached call whose arguments connect to another database, as those of a test do."""
+"""Recognizes connections among a call's arguments, and those to another database, as in a test."""
 
+import annotationlib
 import functools
+import inspect
 import sys
+import typing
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
@@ -19,6 +22,52 @@ _CLASSES: Final = (
     ("sqlalchemy.ext.asyncio", "AsyncConnection", "sync_engine"),
     ("sqlalchemy.ext.asyncio", "AsyncEngine", "sync_engine"),
 )
+_DRIVER_PACKAGES: Final = frozenset(
+    {
+        *("sqlalchemy", "psycopg", "psycopg2", "psycopg_pool", "asyncpg", "sqlite3", "aiosqlite", "pymysql"),
+        *("pymongo", "pycluster", "redis", "valkey", "httpx", "requests", "aiohttp"),
+    }
+)
+_CONNECTION_SUFFIXES: Final = (
+    *("session", "sessionmaker", "connection", "cursor", "engine", "pool"),
+    *("client", "cluster", "cache", "redis", "valkey"),
+)
+
+
+def is_connection(value: Any) -> bool:
+    """Return whether a value is an instance of a class that :func:`is_connection_class` accepts."""
+    kind: type = type(value)
+    return is_connection_class(kind)
+
+
+@functools.lru_cache(maxsize=256)
+def is_connection_class(kind: type) -> bool:
+    """Return whether a class is a DB-API connection, or a known library's session, pool or client.
+
+    A name alone is not enough, because an application's own ``Session`` or ``Client`` identifies a user.
+    """
+    return all(hasattr(kind, name) for name in ("cursor", "commit", "rollback")) or any(
+        base.__module__.partition(".")[0] in _DRIVER_PACKAGES
+        and base.__name__.lower().endswith(_CONNECTION_SUFFIXES)
+        for base in kind.__mro__
+    )
+
+
+def annotated_classes(annotation: Any) -> tuple[type, ...]:
+    """Return the classes that a parameter's annotation names, if ``isinstance`` can check them."""
+    origin = typing.get_origin(annotation)
+    if isinstance(annotation, typing.TypeAliasType):
+        return annotated_classes(
+            annotationlib.call_evaluate_function(annotation.evaluate_value, annotationlib.Format.FORWARDREF)
+        )
+    if origin is typing.Annotated:
+        return annotated_classes(annotation.__origin__)
+    if origin is typing.Union:
+        return tuple(kind for member in typing.get_args(annotation) for kind in annotated_classes(member))
+    kind = origin or annotation
+    if not isinstance(kind, type) or kind in (object, Any, inspect.Parameter.empty):
+        return ()
+    return () if typing.is_protocol(kind) else (dict,) if typing.is_typeddict(kind) else (kind,)
 
 
 def database_names(args: Iterable[object]) -> tuple[str, ...]:

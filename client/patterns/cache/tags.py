@@ -185,3 +185,9 @@ def encode_variant(marks: str, *, is_exclusive: bool = False) -> bytes:
     digest = hashlib.blake2b(marks.encode("utf-8", "surrogatepass"), digest_size=VERSION_LENGTH // 2)
     encoded = digest.hexdigest().encode() + b"\n"
     return encoded if is_exclusive else _INCLUSIVE_MARKER + encoded[1:]
+
+
+def extend_variant(variant: bytes, marks: str) -> bytes:
+    """Return a variant that also has these marks. An exclusive variant stays exclusive."""
+    is_exclusive = bool(variant) and not variant.startswith(_INCLUSIVE_MARKER)
+    return encode_variant(variant.decode() + marks, is_exclusive=is_exclusive)

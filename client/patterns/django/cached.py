@@ -94,8 +94,7 @@ class DjangoCached[**P, R](DecoratedFunction):
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the key for these arguments, as the cache's other methods expect it."""
-        key, _ = self._site.identify(self._bound + args, kwargs)
-        return key.removeprefix(self._backend._values.tag_prefix)
+        return self._site.key(self._bound + args, kwargs).removeprefix(self._backend._values.tag_prefix)
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
         """Delete the cached result for these arguments. A result that is being computed is not stored."""

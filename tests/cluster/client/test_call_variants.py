@@ -3,9 +3,11 @@
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
 from client_servers.django_backend import cache as cache
 
 from pycluster.client import AsyncCluster, Cluster
+from pycluster.client.errors import UsageError
 from pycluster.client.patterns import AsyncCache, Cache
 from pycluster.client.patterns.django import ClusterCache
 
@@ -62,3 +64,25 @@ def test_django_function_ignores_an_argument_and_observes_dict_order(cache: Clus
 
     results = [columns(object(), dict.fromkeys(order, 1)) for order in ("ab", "ba", "ba")]
     assert (results, len(loads)) == ([["a", "b"], ["b", "a"], ["b", "a"]], 2)
+
+
+def test_invalidate_does_not_need_an_ignored_argument(address: tuple[str, int], cache: ClusterCache) -> None:
+    def echo(session: object, tenant: int, page: int = 1) -> object:
+        return session
+
+    with Cluster(*address) as cluster:
+        for one in (cache, Cache(cluster, prefix="ignored:")):
+            cached: Any = one.cached(60, ignore=["session"])(echo)
+            assert [cached("old", 7), cached("new", 7)] == ["old", "old"]
+            cached.invalidate(tenant=7)
+            assert cached("new", 7) == "new"
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_batch_loader_must_return_a_mapping(address: tuple[str, int], enabled: bool) -> None:
+    with Cluster(*address) as cluster:
+        cache = Cache(cluster, prefix="not-a-mapping:", enabled=enabled)
+        returns_list: Any = list
+        with pytest.raises(UsageError, match=r"must return a mapping.*not list"):
+            cache.get_or_load_many([1, 0], returns_list, 60)
+        assert cache.get_or_load_many([1, 0], lambda ids: dict.fromkeys(ids, "a"), 60) == {1: "a", 0: "a"}

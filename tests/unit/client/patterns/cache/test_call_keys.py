@@ -321,9 +321,10 @@ def test_key_that_an_argument_error_suggests_has_all_parameters() -> None:
     with pytest.raises(UsageError) as raised:
         keys.key((None, User()), {})
     assert f'key="{__name__}.orders:{{user.id}}:{{limit}}"' in str(raised.value)
-    with pytest.raises(UsageError, match=r'ignore=\["session", "log", "user"\]') as raised:
+    with pytest.raises(UsageError, match="attributes which identify user") as raised:
         keys.key((None, object()), {})
     assert "key=" not in str(raised.value)
+    assert "ignore=" not in str(raised.value)
 
 
 def test_key_that_is_suggested_for_a_method_separates_arguments_overrides_and_subclasses() -> None:

@@ -105,9 +105,7 @@ def with_default(shop: Shop) -> Any:
 @pytest.mark.parametrize(
     ("make", "names"),
     [
-        (lambda: with_default(Shop()), "depends on at,"),
         (lambda: cache.cached(ttl=1)(functools.partial(Shop.price, Shop())), "depends on argument 0,"),
-        (lambda: cache.cached(ttl=1)(functools.partial(scaled, factor=SHOP)), "depends on factor,"),
         (lambda: cache.cached(ttl=1)(logged(Shop().price)), "depends on function.self,"),
         (lambda: cache.cached(ttl=1)(logged({1: SHOP}.__getitem__)), "depends on function.self,"),
         (lambda: cache.cached(ttl=1)(Shop().price), "is bound to an object"),
@@ -121,6 +119,13 @@ def test_function_that_depends_on_an_object_needs_an_explicit_key(
         make()
 
 
+def test_call_that_uses_an_object_as_a_default_needs_an_explicit_key() -> None:
+    bound = cache.cached(ttl=1)(functools.partial(scaled, factor=SHOP))
+    for function, name in ((with_default(Shop()), "at"), (bound, "factor")):
+        with pytest.raises(UsageError, match=f"from {name}, because a value of type Shop"):
+            function(1)
+
+
 def test_closure_over_an_object_needs_a_key_or_ignore() -> None:
     """A typical case is a connection used by the functions that `create_app()` defines."""
     fresh = Cache(Cluster(), prefix="around:")
@@ -128,7 +133,7 @@ def test_closure_over_an_object_needs_a_key_or_ignore() -> None:
     def make(shop: Any, **options: Any) -> Any:
         return fresh.cached(ttl=1, **options)(lambda item: shop.price(item))
 
-    with pytest.raises(UsageError, match=r'depends on shop,.*ignore=\["shop"\]'):
+    with pytest.raises(UsageError, match=r"depends on shop,.*; pass an explicit key template"):
         make(SHOP)
     with pytest.raises(UsageError, match="depends on Kind,"):
         closure_over_class("a")

@@ -1,0 +1,70 @@
+"""The errors for calls without a key, and the remedies that they suggest."""
+
+import functools
+import sqlite3
+from typing import Annotated, Any
+
+import pytest
+from fastapi import Depends, Query
+from sqlalchemy.orm import Session
+
+from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache.call_keys import CallKeys
+
+
+class Client:
+    id = 7
+
+
+def orders(session: Any, user: Any, page: int = 1) -> None: ...
+
+
+def error_of(function: Any, template: str | None, *args: Any) -> str:
+    with pytest.raises(UsageError) as raised:
+        CallKeys(function, template, ()).identify(args, {})
+    return str(raised.value)
+
+
+def test_default_without_an_encoding_matters_only_when_it_is_used() -> None:
+    def route(tenant: int = Depends(int), page: int = Query(1)) -> None: ...
+
+    def traced(function: Any) -> Any:
+        return functools.wraps(function)(lambda *args, **kwargs: function(*args, **kwargs))
+
+    for function in (route, traced(route), traced(traced(route))):
+        assert CallKeys(function, None, ()).key((), {"tenant": 7, "page": 2}).endswith(":7,2")
+        assert error_of(function, None, 7).endswith("pass a value for page, or use a default such as None")
+
+
+def test_ignore_is_suggested_only_for_connections() -> None:
+    assert 'ignore=["session"]' in error_of(orders, None, Session(), 7)
+    assert 'ignore=["session"]' in error_of(orders, None, sqlite3.Connection.__new__(sqlite3.Connection), 7)
+    identified, unidentified = (error_of(orders, None, Session(), user) for user in (Client(), object()))
+    assert f'key="{__name__}.orders:{{user.id}}:{{page}}"' in identified
+    assert unidentified.endswith("identify user, and has the other parameters except session")
+    assert "ignore" not in identified + unidentified
+
+
+def test_ignore_is_suggested_only_for_captured_connections() -> None:
+    def capturing(source: Any) -> Any:
+        return lambda: source
+
+    assert 'ignore=["source"]' in error_of(capturing(Session()), None)
+    assert "ignore=" not in error_of(capturing(Client()), None)
+
+
+def test_key_that_is_suggested_for_a_method_omits_its_connections() -> None:
+    class Repository:
+        id = 1
+
+        def rows(self, session: Session, other: Annotated[Session | None, ""], page: int) -> None: ...
+
+    template = error_of(Repository.rows, None).split('"')[1]
+    key, _ = CallKeys(Repository.rows, template, ()).identify((Repository(), Session(), None, 2), {})
+    assert key.endswith("Repository:1:2")
+
+
+def test_str_with_a_memory_address_is_not_suggested() -> None:
+    for template in ("{session}", "{session!s}"):
+        assert "remove the placeholder" in error_of(orders, template, Session(), 7)
+    assert "!s" not in error_of(orders, "{user}", None, Client())
