@@ -3,6 +3,7 @@
 import codecs
 import ipaddress
 import os
+import re
 import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -21,6 +22,7 @@ is shorter.
 
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, which has no name in Python.
 _X509_V_FLAG_NO_CHECK_TIME = 0x200000
+_CR_LINE_ENDING_PATTERN = re.compile(rb"-----BEGIN [^\r\n]*\r+\S")
 
 
 class CertificateError(ValueError):
@@ -259,6 +261,8 @@ def read_pem(path: str) -> bytes:
         raise CertificateError(f"cannot read {path}: {exc.strerror}") from exc
     if b"-----BEGIN" not in text and b"-----BEGIN" in text.replace(b"\0", b""):
         raise CertificateError(f"{path} is encoded as UTF-16 or UTF-32; save it as UTF-8")
+    if _CR_LINE_ENDING_PATTERN.search(text):
+        raise CertificateError(f"{path} has CR line endings; save it with LF or CRLF")
     return text.replace(codecs.BOM_UTF8, b"\n")
 
 

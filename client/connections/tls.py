@@ -18,6 +18,7 @@ PEM_CHECK_BYTES_MAX: Final = 1 << 20
 _MISPLACED_BOM_PATTERN: Final = re.compile(
     rb"(?<=.)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN", re.DOTALL
 )
+_CR_LINE_ENDING_PATTERN: Final = re.compile(rb"-----BEGIN [^\r\n]*\r+\S")
 
 
 _VERIFY_MODES: Final = {
@@ -88,6 +89,8 @@ def _check_pem_encoding(path: str) -> None:
         data = file.read(PEM_CHECK_BYTES_MAX)
     if "-----BEGIN".encode("utf-16-le") in data:  # big-endian text contains these bytes too
         raise UsageError(f"{path} is encoded in UTF-16, which OpenSSL cannot read; save it as ASCII")
+    if _CR_LINE_ENDING_PATTERN.search(data):
+        raise UsageError(f"{path} has CR line endings, which OpenSSL cannot read; save it with LF or CRLF")
     # OpenSSL skips a byte-order mark only at the start of a file or directly after a PEM block.
     if _MISPLACED_BOM_PATTERN.search(data):
         raise UsageError(

@@ -1,6 +1,7 @@
 """User-supplied files in other encodings are read like UTF-8, or the error names the cause."""
 
 import codecs
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from pycluster.client.connections.tls import make_context
 from pycluster.client.errors import UsageError
 from pycluster.node._engine import Engine
 from pycluster.node.acl_file import load_acl_file
-from pycluster.runtime.certificates import CertificateError, read_pem
+from pycluster.runtime.certificates import CertificateError, TlsFiles, read_pem
 from pycluster.runtime.redis_conf import ConfigFileError, decode, parse, settings_of
 from pycluster.runtime.secret_settings import SecretFileError, read_password
 from pycluster.supervisor.changes.options.host_options import read_secret
@@ -122,3 +123,23 @@ def test_client_loads_a_ca_bundle_fully_or_reports_its_encoding(tmp_path: Path) 
         bundle.write_bytes(data)
         with pytest.raises(UsageError, match=cause):
             make_context(ca_certs=str(bundle))
+
+
+@pytest.mark.parametrize("setting", ["tls-cert-file", "tls-key-file", "tls-ca-cert-file"])
+def test_pem_file_loads_with_crlf_and_is_named_in_the_error_with_cr(tmp_path: Path, setting: str) -> None:
+    settings = Authority.make(tmp_path / "ca").issue("own")
+    files, path = TlsFiles.of(settings), Path(settings[setting])
+    assert files is not None
+    loaders: dict[type[Exception], Callable[[], object]] = {
+        CertificateError: lambda: files.examine(between_hosts=True),
+        UsageError: lambda: make_context(
+            ca_certs=files.ca_cert_file, certfile=files.pair.cert_file, keyfile=files.pair.key_file
+        ),
+    }
+    text = path.read_text()
+    for error, load in loaders.items():
+        path.write_text(text, newline="\r\n")
+        load()
+        path.write_text(text, newline="\r")
+        with pytest.raises(error, match=f"^{re.escape(str(path))} has CR line endings.*LF or CRLF"):
+            load()
