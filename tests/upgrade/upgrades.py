@@ -3,6 +3,7 @@
 `scripts/upgrade` runs this file. It has no `test_` prefix, so the normal test run does not collect it.
 """
 
+import ast
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -260,6 +261,17 @@ def test_old_and_new_clients_share_keys_and_values(before: Path, serializer: str
             ):
                 worker = (build / ".venv/bin/python", "-c", "import worker", str(cluster.address[1]))
                 subprocess.run([*worker, serializer, step], cwd=Path(__file__).parent, check=True)
+
+
+@pytest.mark.parametrize(
+    "script", sorted(CHECKOUT.glob("deploy/chart/files/*.py")), ids=lambda path: path.name
+)
+def test_chart_script_and_its_imports_load_in_the_previous_release(before: Path, script: Path) -> None:
+    """`helm upgrade` replaces the scripts in running pods. Imports inside functions are checked too."""
+    nodes = ast.walk(ast.parse(script.read_text()))
+    imports = [ast.unparse(node) for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)]
+    program = "\n".join([*imports, f"import {script.stem}"])
+    subprocess.run([before / ".venv/bin/python", "-B", "-c", program], cwd=script.parent, check=True)
 
 
 def install(symlink: Path, environment: Path) -> None:
