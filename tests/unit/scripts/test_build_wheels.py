@@ -49,3 +49,18 @@ def test_unknown_argument_is_rejected_before_build(
         result = run(script, argument)
         assert result.returncode == 2
         assert result.stderr == f"pycluster: unknown argument {argument}; see scripts/{script} --help\n"
+
+
+def test_old_rust_is_reported_before_anything_is_created(
+    run: Callable[..., subprocess.CompletedProcess[str]],
+    builder: Callable[..., None],
+    program: Callable[..., Path],
+    checkout: Path,
+) -> None:
+    builder("")
+    program("rustc", "echo rustc 1.95.0")
+    before = set(checkout.iterdir())
+    result = run("build-wheels", "client", "x86_64")
+    assert result.returncode == 2
+    assert result.stderr == "pycluster: Rust 1.100 or later is needed, and this is 1.95: run rustup update\n"
+    assert set(checkout.iterdir()) == before
