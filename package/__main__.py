@@ -2,9 +2,9 @@
 
 import os
 import runpy
+import shlex
 import sys
-from pathlib import Path
 
 # The program name used in messages that suggest a command to run.
-os.environ.setdefault("PYCLUSTER_PROGRAM", f"{Path(sys.executable).name} -m pycluster")
+os.environ.setdefault("PYCLUSTER_PROGRAM", shlex.join([sys.orig_argv[0], "-m", "pycluster"]))
 runpy.run_module("pycluster.supervisor", run_name="__main__")

@@ -24,8 +24,8 @@ _PURPOSE_DESCRIPTIONS = {
 
 
 def program_name() -> str:
-    """Return the program name as the user typed it. Wrapper scripts pass it in `PYCLUSTER_PROGRAM`."""
-    return shlex.quote(os.environ.get("PYCLUSTER_PROGRAM", "pycluster"))
+    """Return the program as the user typed it. Entry points pass it, shell-quoted, in `PYCLUSTER_PROGRAM`."""
+    return os.environ.get("PYCLUSTER_PROGRAM", "pycluster")
 
 
 def format_command(command: str, path: Path) -> str:
