@@ -25,8 +25,10 @@ from pycluster.chaos.stale_reads import ProbeContext
 from pycluster.chaos.timeline import Event, FaultInjector
 from pycluster.chaos.topology import Topology
 from pycluster.chaos.workload import client_factory
+from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.transfer.endpoints import cluster_endpoint
 
@@ -53,8 +55,9 @@ def run_on_one_host(
         RecoveryTimeoutError, UnexpectedBehaviorError: The cluster did not behave as expected.
     """
     directory, config = open_cluster(path)
-    if not config.replicas:
-        raise InputError("this cluster has no replicas, so it cannot fail over")
+    if not (replicas := min_replica_count(directory, config)):
+        command = format_command("add-node --replica-of PORT", path)
+        raise InputError(f"a shard has no replicas, so it cannot fail over; add one with `{command}`")
     with control.require_supervisor(path, "its processes would not be restarted"):
         control.request_report(directory.control_socket)
     seeds, settings = cluster_endpoint(path)
@@ -62,7 +65,9 @@ def run_on_one_host(
     plan = attrs.evolve(plan, acknowledged=config.settings.get("consistency") == "acknowledged")
     plan = _adapt_to_consistency(plan, scenario)
     faults = ProcessFaults(directory, connect, plan.seed, on_event)
-    context = ScenarioContext(directory=directory, config=config, faults=faults, connect=connect)
+    context = ScenarioContext(
+        directory=directory, config=config, replicas=replicas, faults=faults, connect=connect
+    )
     actions = _bind(scenarios.SCENARIOS, context)
     topology = Topology([directory])
     if plan.proxy:

@@ -56,17 +56,22 @@ class UnexpectedBehaviorError(Exception):
 
 @attrs.frozen(kw_only=True)
 class ScenarioContext:
-    """The context of a scenario: a running cluster that starts out healthy."""
+    """The context of a scenario: a running cluster that starts out healthy.
+
+    Attributes:
+        replicas: The lowest replica count of any shard.
+    """
 
     directory: ClusterDirectory
     config: ClusterConfig
+    replicas: int
     faults: ProcessFaults
     connect: Callable[[], Cluster[str]]
 
     @property
     def needs_all_replicas(self) -> bool:
         """Whether writes block while a single replica is down."""
-        return self.config.replicas <= int(spec_fields_from_settings(self.config.settings)["ack_replicas"])
+        return self.replicas <= int(spec_fields_from_settings(self.config.settings)["ack_replicas"])
 
     def log(self, text: str, *, is_fault: bool = False) -> None:
         """Record an event in the timeline."""
@@ -103,7 +108,7 @@ def large_node_killed(context: ScenarioContext) -> None:
     wait for that.
     """
     victim = context.primaries()[0]
-    node_count = 1 + context.config.replicas
+    node_count = 1 + sum(node.primary == victim.name for node in context.faults.cluster_report().nodes)
     if psutil.virtual_memory().available < (node_count + 1) * LARGE_DATASET_BYTES:
         raise SkippedError(f"not enough memory for {node_count} nodes with 4 GB each")
     tag = next(keys_in_slot_ranges(victim.slots))

@@ -338,6 +338,16 @@ def test_short_chaos_run_violates_no_guarantee(command_line: CommandLine) -> Non
     assert "no supervisor is running" in command_line.run("chaos").stderr
 
 
+@pytest.mark.extended
+def test_chaos_counts_replicas_that_were_added_later(command_line: CommandLine) -> None:
+    port = find_free_port_range(2)
+    command_line.succeed("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(port))
+    chaos = ("chaos", "--faults", "kill-replica", "--seconds", "1", "--clients", "1")
+    assert "a shard has no replicas" in command_line.run(*chaos).stderr
+    command_line.succeed("add-node", "--replica-of", str(port), "--port", str(port + 1))
+    assert " 0 keys lost an acknowledged write" in command_line.succeed(*chaos)
+
+
 @pytest.mark.extended("test_short_chaos_run_violates_no_guarantee")
 @pytest.mark.parametrize(
     ("mode", "verdict"),

@@ -59,6 +59,7 @@ def _context(path: Path, client: FakeClient, faults: Any) -> ScenarioContext:
     return ScenarioContext(
         directory=ClusterDirectory(path),
         config=config,
+        replicas=1,
         faults=faults,
         connect=lambda: client,  # type: ignore[arg-type, return-value]
     )
