@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Sequence
+from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ lazy from pycluster.supervisor.monitoring.report.table import terminal_width
 
 if TYPE_CHECKING:
     from pycluster.supervisor.metrics.stats.hot_keys import ClusterKey
+    from pycluster.supervisor.monitoring.sample import Sample
 
 NODE_TIMEOUT_S = 2.0
 COUNT_DEFAULT = 10
@@ -59,7 +61,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
     directory, _config = open_running_cluster(path)
     query = hot_keys_query(["MEMORY"] if big else ["READS", "WRITES"], count)
     collector = Collector(directory, query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
-    sample = trio.run(collector.collect)
+    sample = trio.run(_collect_once, collector)
     errors = [f"{answer.plan.name}: {answer.problem}" for answer in sample.nodes if answer.reply is None]
     if len(errors) == len(sample.nodes):
         raise SupervisorError(f"no node reported its hot keys: {', '.join(errors[:1])}")
@@ -73,6 +75,11 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
         click.echo("no keys found" if big else "no hot keys: no key is accessed often enough to be listed")
     for line in errors:
         click.echo(escape_line(line), err=True)
+
+
+async def _collect_once[R](collector: Collector[R]) -> Sample[R]:
+    async with aclosing(collector):
+        return await collector.collect()
 
 
 def format_table(keys: Sequence[ClusterKey], *, width: int | None) -> list[str]:

@@ -3,6 +3,7 @@
 import json
 import shutil
 import sys
+from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -66,12 +67,13 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
 async def _refresh(directory: ClusterDirectory, interval_s: float, show: Show, *, once: bool) -> None:
     """Query the cluster and call `show` at every interval, until cancelled."""
     poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
-    while True:
-        _sample, summary = await poller.poll()
-        show(summary, tuple(poller.events))
-        if once:
-            return
-        await trio.sleep(interval_s)
+    async with aclosing(poller.collector):
+        while True:
+            _sample, summary = await poller.poll()
+            show(summary, tuple(poller.events))
+            if once:
+                return
+            await trio.sleep(interval_s)
 
 
 def _print_text(summary: Overview, events: tuple[ClusterEvent, ...]) -> None:

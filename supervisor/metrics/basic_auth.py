@@ -35,6 +35,10 @@ class BasicAuth:
         self._config = config
         self._links = NodeConnections(TIMEOUT_S, as_member=False)
 
+    async def aclose(self) -> None:
+        """Close the connections to the nodes."""
+        await self._links.aclose()
+
     async def authorize(self, authorization: str, *, is_local: bool) -> AuthResult:
         """Authorize a request; ``authorization`` is the header's value, empty if there is none."""
         try:

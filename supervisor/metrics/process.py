@@ -6,6 +6,7 @@ import logging
 import signal
 import sys
 from collections import Counter
+from contextlib import AsyncExitStack, aclosing
 from http import HTTPStatus
 from pathlib import Path
 
@@ -96,7 +97,7 @@ async def _serve(spec: MetricsSpec) -> None:
     metrics = MetricsHandler(directory)
     load_optional_libraries(has_tls="tls-cert-file" in metrics.config().settings)
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-        async with trio.open_nursery() as tasks:
+        async with aclosing(metrics), AsyncExitStack() as cleanup, trio.open_nursery() as tasks:
             tasks.start_soon(metrics.findings.run, lambda: HostState(directory, metrics.config()))
             tasks.start_soon(_collect_garbage)
             if spec.port:
@@ -107,6 +108,7 @@ async def _serve(spec: MetricsSpec) -> None:
                 log.info("serving /metrics on port %d", spec.port)
             if spec.console_port:
                 monitor = ClusterMonitor(directory, metrics.findings)
+                cleanup.push_async_callback(monitor.aclose)
                 server = HttpListener(
                     metrics.config, ConsoleSite(monitor, metrics.config, metrics.auth).respond
                 )
@@ -165,6 +167,11 @@ class MetricsHandler:
         if request.path == "/":
             return Response(body=b"/metrics\n")
         return Response(body=await self._fresh_page(), content_type=CONTENT_TYPE)
+
+    async def aclose(self) -> None:
+        """Close the connections to the nodes."""
+        await self._collector.aclose()
+        await self.auth.aclose()
 
     async def _respond_ready(self, *, is_local: bool) -> Response:
         """Serve `/ready`. It needs no authentication, but only local clients get the reason for a failure."""

@@ -94,6 +94,11 @@ class NodeConnections:
                 tasks.start_soon(query_node, index, links[target])
         return tuple(results)
 
+    async def aclose(self) -> None:
+        """Close all connections, even if the calling task is cancelled."""
+        for link in self._links.values():
+            await link.close()
+
 
 class Collector[R]:
     """Polls the bus, the nodes and the proxy of one host. Configuration changes take effect at the next poll.
@@ -165,6 +170,10 @@ class Collector[R]:
     ) -> tuple[NodeState[T], ...]:
         """Send another query to some of the polled nodes, over their open connections."""
         return await self._links.query(nodes, query, closes_others=False)
+
+    async def aclose(self) -> None:
+        """Close the connections to the nodes."""
+        await self._links.aclose()
 
     async def _refresh_bus(self) -> None:
         """Refresh the bus status. The node list is fetched only if the view has changed."""

@@ -5,6 +5,7 @@ import resource
 import socket
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -45,7 +46,8 @@ def run_child(request: dict[str, Any], sockets: list[int], entry_points: EntryPo
         # The lock must survive if the process restarts in a new interpreter.
         os.set_inheritable(lock.descriptor, True)
     spec = {**request["spec"], "plain_sockets": tuple(sockets)}
-    entry_points[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
+    with closing(claim) if claim else nullcontext():
+        entry_points[request["kind"]](spec, Path(request["log"]), claim.core if claim else None)
     return 0
 
 

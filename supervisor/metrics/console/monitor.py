@@ -105,6 +105,11 @@ class ClusterMonitor:
             ports = await collect_usage(config, bus, credentials, count=PATTERNS_MAX, budget=Budget())
         return [each.to_plain() for each in ports]
 
+    async def aclose(self) -> None:
+        """Close the connections to the nodes."""
+        await self._poller.collector.aclose()
+        await self._user_links.aclose()
+
     async def _poll(self) -> None:
         sample, summary = await self._poller.poll()
         self._page_data = {

@@ -89,8 +89,7 @@ class NodeSampler:
 
     async def close(self) -> None:
         """Close the connection, even if the calling task is cancelled."""
-        with trio.CancelScope(shield=True):
-            await self._connection.close()
+        await self._connection.close()
 
     async def _query(self, query: Query[NodeSample]) -> NodeSample:
         if self._credentials is None:

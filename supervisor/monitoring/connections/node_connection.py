@@ -29,9 +29,10 @@ class NodeConnection:
         raise ProbeError("no response")
 
     async def close(self) -> None:
-        """Close the connection. The next request reconnects."""
-        async with self._lock:
-            await self._disconnect()
+        """Close the connection, even if the calling task is cancelled. The next request reconnects."""
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                await self._disconnect()
 
     async def _query[T](self, query: Query[T]) -> T:
         new_exchange = partial(query.exchange, is_plain=self.target.is_plain)
