@@ -20,7 +20,7 @@ COMMIT = "git -c user.name=a -c user.email=a@example.com commit --quiet --allow-
 def check(checkout, tools, program, run):
     """A function that runs the check with two stages. `second` is the shell code of the second stage."""
     (tools / "git").symlink_to(shutil.which("git") or pytest.skip("git is not installed"))
-    program("python3", f'[[ "$1" == -c ]] || exec "{sys.executable}" -S "$@"')
+    (tools / "python3").symlink_to(os.path.realpath(sys.executable))
     stages = 'case "$1" in --list) echo first second ;; second) eval "$SECOND" ;; esac'
     program(checkout / "scripts/lib/release-stage", stages)
     (checkout / ".gitignore").write_text("/build/\n/scripts/\n")
