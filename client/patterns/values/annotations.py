@@ -1,6 +1,6 @@
 """Evaluates the annotations of cached functions and their result classes, including forward references.
 
-A name that is not defined, such as one that only type checkers import, remains a string or a ``ForwardRef``.
+A name that is not defined, such as one that only type checkers import, becomes an :class:`UndefinedName`.
 """
 
 import annotationlib
@@ -19,6 +19,24 @@ from typing import Any, Final
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 
 _parse_reference: Final = functools.lru_cache(maxsize=1_024)(ForwardRef)
+_SPECIAL_FORMS: Final = ("Annotated", "ClassVar", "Literal", "Optional", "Self", "Union")
+
+
+class UndefinedName(type):
+    """The type of a class that stands for an undefined name, so that the rest of an annotation evaluates."""
+
+    def __getitem__(cls, args: Any) -> Any:
+        return types.GenericAlias(cls, args)
+
+    def __getattr__(cls, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return _substitute(f"{cls.__name__}.{name}")
+
+
+@functools.lru_cache(maxsize=1_024)
+def _substitute(name: str) -> Any:
+    return getattr(typing, name) if name in _SPECIAL_FORMS else UndefinedName(name, (), {})
 
 
 def return_type(loader: Callable[..., Any], receiver: type | None = None) -> Any:
@@ -63,7 +81,8 @@ def field_types(kind: type) -> dict[str, Any]:
         names = {
             name: one for name, one in vars(base).items() if isinstance(one, type | typing.TypeAliasType)
         }
-        names |= {one.__name__: one for one in (base, *vars(base).get("__type_params__", ()))}
+        parameters = vars(base).get("__type_params__")  # a descriptor in `type` itself
+        names |= {one.__name__: one for one in (base, *(parameters if type(parameters) is tuple else ()))}
         for name, hint in _annotations_of(base).items():
             hints[name] = _evaluate(hint, module, names)
     return hints
@@ -72,7 +91,11 @@ def field_types(kind: type) -> dict[str, Any]:
 def alias_value(alias: Any) -> Any:
     """Evaluate the right side of a ``type`` statement, or return its name if that fails."""
     module = getattr(sys.modules.get(alias.__module__), "__dict__", {})
-    return _evaluate(attempt(lambda: alias.__value__, alias.__name__), module, {alias.__name__: alias})
+    value = attempt(lambda: alias.__value__, None) or attempt(
+        lambda: annotationlib.call_evaluate_function(alias.evaluate_value, Format.FORWARDREF, owner=alias),
+        alias.__name__,
+    )
+    return _evaluate(value, module, {alias.__name__: alias})
 
 
 def type_variable_limits(variable: typing.TypeVar) -> tuple[Any, ...]:
@@ -123,10 +146,28 @@ def _evaluate(hint: Any, module: dict[str, Any], names: dict[str, Any]) -> Any:
             outer = _parse_reference(hint).evaluate(globals=module, locals=names, format=Format.FORWARDREF)
         if not _has_references(outer):
             return outer
-        holder = types.SimpleNamespace(__annotations__={"hint": outer})
-        return typing.get_type_hints(holder, module, names, format=Format.FORWARDREF)["hint"]
+        partial = _type_hint(outer, module, names, Format.FORWARDREF)
+        if not _has_references(partial):
+            return partial
+        return attempt(lambda: _substitute_undefined(partial, module, names), partial)
 
     return attempt(evaluate, hint)
+
+
+def _substitute_undefined(hint: Any, module: dict[str, Any], names: dict[str, Any]) -> Any:
+    """Evaluate the remaining references. One such as ``Undefined[User]`` hides the classes within it."""
+    while True:
+        try:
+            return _type_hint(hint, module, names, Format.VALUE)
+        except NameError as exc:
+            if exc.name is None or exc.name in names:
+                raise
+            names = names | {exc.name: _substitute(exc.name)}
+
+
+def _type_hint(hint: Any, module: dict[str, Any], names: dict[str, Any], form: Format) -> Any:
+    holder = types.SimpleNamespace(__annotations__={"hint": hint})
+    return typing.get_type_hints(holder, module, names, format=form)["hint"]
 
 
 def attempt[T](evaluate: Callable[[], T], fallback: T) -> T:

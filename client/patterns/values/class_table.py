@@ -1,6 +1,6 @@
 """Decides which classes a function's results may contain, and finds them by their stored tags."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from pycluster.client.patterns.values.classes import AnnotatedClasses, class_tag
@@ -9,6 +9,7 @@ from pycluster.client.patterns.values.layouts import refusal_reason
 from pycluster.client.patterns.values.state_tags import OutdatedResultError
 
 _NOT_ADMITTED: Final = "no annotation names; annotate the function, such as `-> list[User]`, or the attribute"
+_LAMBDA_REMEDY: Final = " (replace a lambda with `functools.partial` or a named function)"
 
 
 class ClassTable:
@@ -21,8 +22,8 @@ class ClassTable:
         tags: The tag of each class that a result has contained so far.
     """
 
-    def __init__(self, annotated: Iterable[type]) -> None:
-        self._annotated = frozenset(annotated)
+    def __init__(self, annotated: AnnotatedClasses) -> None:
+        self._annotated, self._undefined = frozenset(annotated.definitions), annotated.undefined
         self._by_tag: dict[str, type] = {}
         self._derived: set[type] = set()
         self._searched: set[type] = set()
@@ -37,7 +38,15 @@ class ClassTable:
         if reason := refusal_reason(kind):
             *_, derived = self._generations()
             return None if kind in derived else reason
-        return None if any(kind in classes for classes in self._generations()) else _NOT_ADMITTED
+        if any(kind in classes for classes in self._generations()):
+            return None
+        bases = {base.__name__ for base in kind.__mro__}
+        if name := next((one for one in sorted(self._undefined) if one.rpartition(".")[2] in bases), None):
+            return (
+                f"an annotation names as `{name}`, but that name is not defined at run time; "
+                "import it at the top of the module, outside `if TYPE_CHECKING`"
+            )
+        return _NOT_ADMITTED if self._annotated else _NOT_ADMITTED + _LAMBDA_REMEDY
 
     def register(self, tag: str, kind: type) -> bool:
         """Record the tag of a class. Return False if it belongs to another class."""

@@ -5,6 +5,7 @@ import enum
 import functools
 import hashlib
 import inspect
+import re
 import sys
 import types
 import typing
@@ -13,6 +14,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from pycluster.client.patterns.values.annotations import (
+    UndefinedName,
     alias_value,
     attempt,
     field_types,
@@ -27,26 +29,36 @@ from pycluster.client.patterns.values.layouts import (
     slots_of,
 )
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
+from pycluster.client.patterns.values.methods import assigned_attributes
 
 SCALAR_TYPES: Final = frozenset({str, int, float, bool, types.NoneType})
 _STRUCTURAL_MODULES: Final = frozenset({"builtins", "typing", "collections.abc", "abc"})
 """The classes of these modules only give a result its structure. They do not admit their subclasses."""
+_OPTIONAL: Final = re.compile(r"builtins\.NoneType\||\|builtins\.NoneType")
 _URL_BASES: Final = ("pydantic.networks._BaseUrl", "pydantic.networks._BaseMultiHostUrl")
 
 
 class AnnotatedClasses:
     """The classes in an annotation, and recursively in their fields.
 
+    Args:
+        hint: The annotation.
+        only_records: Whether to omit the fields of nested classes that have no declared fields.
+
     Attributes:
+        structure: The annotation's containers and classes, without ``| None``.
+        undefined: The names in the annotations that are not defined at run time.
         definitions: A description of each class with its fields and their types, equal in every process.
         unsupported: The classes that the annotation requires, but whose instances can never be stored.
     """
 
-    def __init__(self, hint: Any) -> None:
+    def __init__(self, hint: Any, *, only_records: bool = False) -> None:
+        self._only_records = only_records
+        self.undefined: set[str] = set()
         self.definitions: dict[type, str] = {}
         self.unsupported: list[type] = []
         self._expanding: set[Any] = set()
-        self._describe(hint, is_required=True)
+        self.structure = _OPTIONAL.sub("", self._describe(hint, is_required=True))
 
     def digest(self, *extra: str) -> str:
         """Return 16 hexadecimal digits that identify the definitions and ``extra``."""
@@ -55,6 +67,9 @@ class AnnotatedClasses:
     def _describe(self, hint: Any, is_required: bool = False) -> str:
         """Return the text of a type, and record its classes."""
         origin, args = typing.get_origin(hint), typing.get_args(hint)
+        if isinstance(hint, UndefinedName):
+            self.undefined.add(hint.__name__)
+            return hint.__name__
         if origin is typing.Annotated:
             return self._describe(args[0], is_required)
         if origin is typing.Union:
@@ -62,7 +77,8 @@ class AnnotatedClasses:
         if origin is typing.Literal:
             return "|".join(sorted(f"{self._describe(type(one))}={_constant_text(one)}" for one in args))
         if origin is not None and origin is not hint:
-            is_required = is_required and isinstance(origin, type) and not is_model(origin)
+            is_class = isinstance(origin, type) and not isinstance(origin, UndefinedName)
+            is_required = is_required and is_class and not is_model(origin)
             items = ",".join(self._describe(one, is_required) for one in args)
             return f"{self._describe(origin, is_required)}[{items}]"
         if hint is None or isinstance(hint, type):
@@ -89,10 +105,11 @@ class AnnotatedClasses:
         name = qualified_name(kind)
         if kind in self.definitions or kind.__module__ in _STRUCTURAL_MODULES:
             return name
-        self.definitions[kind] = name
-        if form_name(kind) is not None:
-            return name
         is_declared = has_declared_fields(kind)
+        is_skipped = self._only_records and bool(self.definitions) and not is_declared
+        self.definitions[kind] = name
+        if is_skipped or form_name(kind) is not None:
+            return name
         is_abstract = inspect.isabstract(kind) or typing.is_protocol(kind)
         if is_required and not (is_declared or is_abstract) and refusal_reason(kind):
             self.unsupported.append(kind)
@@ -101,6 +118,7 @@ class AnnotatedClasses:
         outer, self._expanding = self._expanding, set()
         fields = [f"{field}:{self._describe(hint, is_required)}" for field, hint in _fields_of(kind).items()]
         fields += map(self._describe, _type_arguments(kind))
+        fields += [f"required {key}" for key in sorted(vars(kind).get("__required_keys__", ()))]
         if is_declared:
             fields += [f"{field}:{self._describe(hint)}" for field, hint in _cached_properties(kind).items()]
         self._expanding = outer
@@ -155,7 +173,7 @@ def _fields_of(kind: Any) -> dict[str, Any]:
         names = list(kind._fields)
     else:
         names = [name for name, hint in hints.items() if typing.get_origin(hint) is not typing.ClassVar]
-    assigned = {name for base in kind.__mro__ for name in vars(base).get("__static_attributes__", ())}
+    assigned = assigned_attributes(kind)
     return {name: hints.get(name, Any) for name in (*names, *sorted(assigned))} | _columns_of(kind)
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pycluster.client.patterns.values.classes import AnnotatedClasses
 from pycluster.client.patterns.values.library_types import form_name
+from pycluster.client.patterns.values.methods import INITIALIZERS
 
 REFERENCES_MAX: Final = 5
 """The length of the longest chain of functions and classes that is followed."""
@@ -18,7 +19,7 @@ TABLE_LENGTH_MAX: Final = 64
 """A longer list or dict is assumed to hold data rather than functions or classes."""
 _CACHED_FUNCTION: Final[type] = type(functools.cache(len))
 _INITIALIZERS: Final = (
-    *("__new__", "__init__", "__post_init__", "__attrs_post_init__", "model_post_init"),
+    *INITIALIZERS,
     "__getattr__",  # implements the cached properties of an attrs class with slots
 )
 _FRAMEWORKS: Final = frozenset(

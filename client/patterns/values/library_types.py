@@ -11,6 +11,7 @@ import functools
 import logging
 import pkgutil
 import re
+import uuid
 from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter, methodcaller
 from typing import Any, Final
@@ -21,12 +22,15 @@ from pycluster.client.forks import defer_forks
 
 type Build = Callable[..., Any]
 
+BIG_INTEGER: Final = "builtins.int"
 DATETIME: Final = "datetime.datetime"
 SIMPLE_DATETIME: Final = "datetime"
 """The form of a datetime that ISO 8601 preserves: naive or in UTC, and without ``fold``."""
 _DEFAULT_FACTORIES: Final = {
     one.__name__: one for one in (list, dict, set, frozenset, tuple, int, float, str, bytes, bool)
 }
+
+_UUID_SAFETY: Final = {one.value: one for one in uuid.SafeUUID}
 
 
 def _first(part: Any, *_: Any) -> Any:
@@ -119,7 +123,14 @@ def _mapping_form(*getters: Callable[[Any], Any], builder: Callable[[Any], Build
         build = builder(kind)
         return lambda keys, values, *rest: build(dict(zip(checked_list(keys), values, strict=True)), *rest)
 
-    return Form((list, lambda one: list(one.values()), *getters), with_items, _plain_mapping)
+    return Form((_mapping_keys, lambda one: list(one.values()), *getters), with_items, _plain_mapping)
+
+
+def _mapping_keys(mapping: Mapping[Any, Any]) -> list[Any]:
+    # `Counter[str]()` records its type arguments, which the standard library never reads.
+    if names := getattr(mapping, "__dict__", {}).keys() - {"__orig_class__"}:
+        raise ValueError(f"has the additional attribute {min(names)}")
+    return list(mapping)
 
 
 def _plain_mapping(keys: list[Any], values: list[Any], *_: Any) -> Any:
@@ -173,6 +184,18 @@ def _array_builder(kind: Any) -> Build:
     return build
 
 
+def _scalar_from_bytes(dtype: str, data: bytes) -> Any:
+    (scalar,) = builder_for("numpy.ndarray")(dtype, [1], data, False, True)
+    return scalar
+
+
+def _build_uuid(text: str, safety: int | None) -> uuid.UUID:
+    one = object.__new__(uuid.UUID)  # twice as fast as the constructor, which accepts many notations
+    object.__setattr__(one, "int", int(text.replace("-", ""), 16))
+    object.__setattr__(one, "is_safe", _UUID_SAFETY[safety])
+    return one
+
+
 def _as_list(*parts: Any) -> list[Any]:
     return list(parts)
 
@@ -182,18 +205,24 @@ def _attributes_form(*names: str) -> Form:
 
 
 _TEXT_TYPES: Final = (
-    *(
-        "decimal.Decimal",
-        "uuid.UUID",
-        "asyncpg.pgproto.pgproto.UUID",
-        "uuid_utils.UUID",
-    ),
+    *("decimal.Decimal", "asyncpg.pgproto.pgproto.UUID", "uuid_utils.UUID"),
     *("pathlib.PosixPath", "pathlib.PurePosixPath", "pathlib.PureWindowsPath"),
     *(f"ipaddress.IPv{version}{kind}" for version in (4, 6) for kind in ("Address", "Network", "Interface")),
 )
 _NUMPY_SCALAR_TYPES: Final = (
-    *("numpy.bool", "numpy.str_", "numpy.float16", "numpy.float32", "numpy.float64"),
+    *("numpy.bool", "numpy.float16", "numpy.float32", "numpy.float64"),
+    *("numpy.longlong", "numpy.ulonglong", "numpy.complex64", "numpy.complex128"),
     *(f"numpy.{kind}{bits}" for kind in ("int", "uint") for bits in (8, 16, 32, 64)),
+)
+_NUMPY_BINARY_TYPES: Final = (
+    "numpy.datetime64",
+    "numpy.timedelta64",
+    "numpy.longdouble",
+    "numpy.clongdouble",
+)
+"""The scalars that no Python type represents exactly."""
+_COLUMN_NAME_TYPES: Final = tuple(
+    f"sqlalchemy.sql.elements.{name}" for name in ("quoted_name", "_truncated_label", "_anonymous_label")
 )
 
 FORMS: Final[Mapping[str, Form]] = {
@@ -202,6 +231,19 @@ FORMS: Final[Mapping[str, Form]] = {
     **dict.fromkeys(("builtins.tuple", "builtins.set", "builtins.frozenset"), Form((list,), _from_list)),
     **dict.fromkeys(("builtins.dict", "builtins.frozendict"), _mapping_form()),
     **dict.fromkeys(("collections.OrderedDict", "collections.Counter"), _mapping_form()),
+    **dict.fromkeys(_COLUMN_NAME_TYPES, Form((str.__str__, attrgetter("quote")))),
+    **dict.fromkeys(
+        _NUMPY_BINARY_TYPES,
+        Form(
+            (attrgetter("dtype.str"), methodcaller("tobytes")),
+            lambda _: _scalar_from_bytes,
+            lambda *parts: str(_scalar_from_bytes(*parts)),
+        ),
+    ),
+    "numpy.str_": Form((str.__str__,)),
+    "numpy.bytes_": Form((bytes.__bytes__,), lambda kind: lambda data: kind(bytes(memoryview(data)))),
+    "uuid.UUID": Form((str, attrgetter("is_safe.value")), lambda _: _build_uuid),
+    BIG_INTEGER: Form((hex,), lambda _: lambda text: int(text, 16), None),
     "collections.defaultdict": _mapping_form(_factory_name, builder=_with_factory),
     "collections.deque": Form((list, attrgetter("maxlen")), _from_list),
     "builtins.bytes": Form((lambda one: base64.b64encode(one).decode(),), lambda _: base64.b64decode, None),

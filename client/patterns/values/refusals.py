@@ -2,10 +2,20 @@
 
 import enum
 from collections.abc import Collection, Iterator
-from typing import Any
+from typing import Any, Final
 
-from pycluster.client.patterns.values.layouts import refusal_reason, slot_values, slots_of
+from pycluster.client.patterns.values.layouts import is_orm_row, refusal_reason, slot_values, slots_of
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
+
+PICKLE_REMEDY: Final = 'to cache it as it is, set the cache option serializer to "pickle"'
+
+
+def remedy_for(kind: type) -> str:
+    """Return the advice for a refused class."""
+    is_result_row = kind.__module__ == "sqlalchemy.engine.row"  # `Row` and `RowMapping`
+    if is_result_row or is_orm_row(kind):
+        return f"convert it to a pydantic model, a dataclass or a dict, or, {PICKLE_REMEDY}"
+    return PICKLE_REMEDY
 
 
 class RefusedTypeError(Exception):

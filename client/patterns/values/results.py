@@ -14,7 +14,12 @@ from typing import Any, Final
 
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
-from pycluster.client.patterns.values.annotations import depends_on_receiver, receiver_class, return_type
+from pycluster.client.patterns.values.annotations import (
+    UndefinedName,
+    depends_on_receiver,
+    receiver_class,
+    return_type,
+)
 from pycluster.client.patterns.values.class_table import ClassTable
 from pycluster.client.patterns.values.classes import AnnotatedClasses, digest_of
 from pycluster.client.patterns.values.envelope import (
@@ -27,25 +32,31 @@ from pycluster.client.patterns.values.envelope import (
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 from pycluster.client.patterns.values.layouts import refusal_reason
 from pycluster.client.patterns.values.library_types import qualified_name
-from pycluster.client.patterns.values.refusals import RefusedTypeError
+from pycluster.client.patterns.values.pickled_classes import (
+    are_classes_current,
+    dump_with_classes,
+    has_record,
+)
+from pycluster.client.patterns.values.refusals import PICKLE_REMEDY, RefusedTypeError, remedy_for
 from pycluster.client.patterns.values.serializers import (
     JSON,
     MSGPACK,
     MSGPACK_EXTENSION_TYPES,
+    PICKLE,
     Codec,
     Serializer,
     has_only_plain_types,
 )
 from pycluster.client.patterns.values.state_reader import Read, exact_reader, plain_reader
 from pycluster.client.patterns.values.state_tags import Memo, OutdatedResultError
-from pycluster.client.patterns.values.state_writer import StateWriter
+from pycluster.client.patterns.values.state_writer import StateWriter, big_integer_node
 
 RECEIVER_CLASSES_MAX: Final = 64
 """Maximum number of receiver classes for which a cached method memoizes its codec."""
 _JSON_CODE: Final = JSON.code[0]
 _MSGPACK_CODE: Final = MSGPACK.code[0]
 _STATE_CODES: Final = (_JSON_CODE, _MSGPACK_CODE)
-_REMEDY: Final = 'to cache it as it is, set the cache option serializer to "pickle"'
+_PICKLE_CODE: Final = PICKLE.code[0]
 _encode_json: Final = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 
 
@@ -62,13 +73,14 @@ class ResultCodec:
     def __init__(self, hint: Any = Any, version: str | None = None) -> None:
         annotated = AnnotatedClasses(hint)
         versions = [] if version is None else [f"version {version}"]
-        self._has_classes, self._digest = bool(annotated.definitions), annotated.digest(*versions).encode()
-        self.fingerprint = self._digest if self._has_classes or versions else b""
+        self._classes = frozenset(annotated.definitions)
+        self._digest = annotated.digest(annotated.structure if self._classes else "", *versions).encode()
+        self.fingerprint = self._digest if self._classes or versions else b""
         self.version_fingerprint = digest_of(versions).encode() if versions else b""
         self.local_variant = self.fingerprint + b"".join(
             sorted(b" %x" % id(one) for one in annotated.definitions)
         )
-        classes = ClassTable(annotated.definitions)
+        classes = ClassTable(annotated)
         self._writers: Memo[tuple[bool, bool], StateWriter] = Memo(
             lambda mode: StateWriter(classes, has_bytes=mode[0], is_exact=mode[1])
         )
@@ -77,21 +89,24 @@ class ResultCodec:
     def dumps(self, codec: Codec, value: Any) -> tuple[int, bytes, int, bytes]:
         """Return a result's serializer code, payload, flags and fingerprint. Raises SerializationError."""
         code = codec.serializer.code[0]
+        if codec.serializer is PICKLE and type(value) is not bytes:
+            pickled = dump_with_classes(value, self._classes)
+            return code, pickled, 0, self._digest if has_record(pickled) else self.fingerprint
         if code not in _STATE_CODES or type(value) is bytes:
             return *codec.dumps(value), 0, self.fingerprint
-        if not self._has_classes and (payload := _dump_if_plain(codec.serializer, value)) is not None:
+        if not self._classes and (payload := _dump_if_plain(codec.serializer, value)) is not None:
             return code, payload, 0, self.fingerprint
         try:
             return code, self._dump_state(codec.serializer, value), FLAG_TYPE_CONVERTED, self._digest
         except RefusedTypeError as exc:
-            raise SerializationError(value, f"{exc.describe(value)}; {_REMEDY}") from None
+            raise SerializationError(value, f"{exc.describe(value)}; {remedy_for(exc.kind)}") from None
         except RecursionError:
             raise SerializationError(
-                value, f"it contains itself or is nested too deeply; {_REMEDY}"
+                value, f"it contains itself or is nested too deeply; {PICKLE_REMEDY}"
             ) from None
         except (TypeError, ValueError, OverflowError) as exc:
             raise_if_interrupted(exc, self._dump_state, codec.serializer, value)
-            raise SerializationError(value, f"{exc}; {_REMEDY}") from exc
+            raise SerializationError(value, f"{exc}; {PICKLE_REMEDY}") from exc
 
     def accepts(self, entry: Entry) -> bool:
         """Return whether an entry is a result of this codec, or a value that no loader has stored."""
@@ -110,12 +125,18 @@ class ResultCodec:
             raise OutdatedResultError
         if entry.flags & FLAG_TYPE_CONVERTED:
             return self._parser.parse(entry.code, entry.payload())
-        return codec.loads(entry.code, entry.payload())
+        payload = entry.payload()
+        is_pickle = entry.code == _PICKLE_CODE and codec.serializer is PICKLE
+        if is_pickle and has_record(payload) and not are_classes_current(payload):
+            raise OutdatedResultError
+        return codec.loads(entry.code, payload)
 
     def _dump_state(self, serializer: Serializer, value: Any) -> bytes:
         is_msgpack = serializer.code == MSGPACK.code
         tree = self._writers[is_msgpack, getattr(serializer, "is_exact", True)].write(value)
-        return MSGPACK.dump_tree(tree) if is_msgpack else _encode_json(tree).encode("utf-8", "surrogatepass")
+        if is_msgpack:
+            return MSGPACK.dump_tree(tree, big_integer_node)
+        return _encode_json(tree).encode("utf-8", "surrogatepass")
 
 
 class FunctionResults:
@@ -133,7 +154,8 @@ class FunctionResults:
         if serializer.code[0] in _STATE_CODES:
             for kind in AnnotatedClasses(return_type(function)).unsupported:
                 raise UsageError(
-                    f"{function} returns {qualified_name(kind)}, which {refusal_reason(kind)}; {_REMEDY}"
+                    f"{function} returns {qualified_name(kind)}, which {refusal_reason(kind)}; "
+                    f"{remedy_for(kind)}"
                 )
         self.depends_on_receiver = depends_on_receiver(function)
         self.codec: ResultCodec | None = None
@@ -155,7 +177,7 @@ def codec_of_loader(loader: Callable[..., Any], version: str | None, *, many: bo
     if (
         many
         and isinstance(origin := typing.get_origin(hint), type)
-        and issubclass(origin, collections.abc.Mapping)
+        and (isinstance(origin, UndefinedName) or issubclass(origin, collections.abc.Mapping))
     ):
         hint = typing.get_args(hint)[-1:]
         hint = hint[0] if hint else Any

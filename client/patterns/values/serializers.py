@@ -140,12 +140,12 @@ class MsgpackSerializer:
         assert self._unpack is not None
         return self._unpack(data, ext_hook=self._from_extension, strict_map_key=False)
 
-    def dump_tree(self, tree: Any) -> bytes:
-        """Serialize a value that has only MessagePack's own types."""
+    def dump_tree(self, tree: Any, convert: Callable[[int], Any]) -> bytes:
+        """Serialize a value of MessagePack's own types. ``convert`` replaces an integer beyond 64 bits."""
         if self._pack is None:
             self._import_msgpack()
         assert self._pack is not None
-        return self._pack(tree, strict_types=True, unicode_errors="surrogatepass")
+        return self._pack(tree, default=convert, strict_types=True, unicode_errors="surrogatepass")
 
     def load_tree(self, data: bytes, read: Callable[[dict[str, Any]], Any]) -> Any:
         """Deserialize the result of :meth:`dump_tree`, and replace each map with what ``read`` returns."""

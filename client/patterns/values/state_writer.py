@@ -22,12 +22,14 @@ from pycluster.client.patterns.values.layouts import (
     slots_of,
 )
 from pycluster.client.patterns.values.library_types import (
+    BIG_INTEGER,
     DATETIME,
     FORMS,
     SIMPLE_DATETIME,
     are_simple_datetimes,
     form_name,
 )
+from pycluster.client.patterns.values.methods import reads_attribute
 from pycluster.client.patterns.values.refusals import RefusedTypeError
 from pycluster.client.patterns.values.state_tags import (
     BASE,
@@ -132,12 +134,14 @@ class StateWriter:
             else {}
         )
 
-        may_cache_hash = _may_cache_hash(kind)
+        may_cache_hash, reads_alias = _may_cache_hash(kind), reads_attribute(kind, "__orig_class__")
 
         def write(one: Any) -> Any:
             if may_cache_hash:
                 _check_no_cached_hash(one, slots)
             state = one.__dict__ if has_dict else {}
+            if reads_alias and "__orig_class__" in state:
+                raise RefusedTypeError(kind, "reads its type arguments from `__orig_class__`")
             node = self._write_values(state if _is_ordinary(state) else _portable_state(kind, state))
             node[TAG] = tag
             if slots and (values := _portable_slots(one, slots)) != usual:
@@ -177,10 +181,11 @@ class StateWriter:
         return {TAG: LISTS, COLUMNS: list(map(self._write_list, map(list, zip(*items, strict=True))))}
 
     def _dict_columns(self, items: list[dict[Any, Any]]) -> Any:
-        if len(set(map(tuple, items))) > 1 or set(map(type, chain.from_iterable(items))) != _TEXT_TYPE:
+        if len(set(map(tuple, items))) > 1 or not _have_text_keys(items):
             return None
+        names = self._write_list(list(items[0]))
         columns = map(list, zip(*map(dict.values, items), strict=True))
-        return {TAG: DICTS, NAMES: list(items[0]), COLUMNS: list(map(self._write_list, columns))}
+        return {TAG: DICTS, NAMES: names, COLUMNS: list(map(self._write_list, columns))}
 
     def _object_columns(self, tag: str, kind: type, items: list[Any]) -> Any:
         node: dict[str, Any] = {TAG: tag, COUNT: len(items)}
@@ -199,6 +204,20 @@ class StateWriter:
         if (base := builtin_base(kind)) is not None:
             node[BASE] = self._write_list(list(map(base.extract, items)))
         return node if columns or COLUMNS in node or BASE in node else None  # a column must confirm the count
+
+
+def big_integer_node(number: int) -> Any:
+    """Return the tree of an integer that MessagePack cannot represent."""
+    return {TAG: BIG_INTEGER, PARTS: [get(number) for get in FORMS[BIG_INTEGER].getters]}
+
+
+def _have_text_keys(items: list[dict[Any, Any]]) -> bool:
+    """Return whether all keys are ``str``, or are a library's strings that all the dicts share."""
+    kinds = set(map(type, chain.from_iterable(items)))
+    if kinds <= _TEXT_TYPE:
+        return bool(kinds)
+    are_strings = all(issubclass(one, str) and form_name(one) for one in kinds - _TEXT_TYPE)
+    return are_strings and len({tuple(map(id, one)) for one in items}) == 1
 
 
 def _enum_writer(tag: str, kind: type[enum.Enum]) -> Write:

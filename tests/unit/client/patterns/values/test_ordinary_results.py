@@ -3,12 +3,15 @@
 import functools
 import json
 import threading
+import uuid
+from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 import pydantic
 import pytest
+import sqlalchemy
 from unit.client.patterns.values.oracle import state_of
 from unit.client.patterns.values.ordinary_results import CASES, Box, Finalized, Link, Pickled, Point, Words
 from unit.client.patterns.values.test_results import store
@@ -39,6 +42,17 @@ class WithLock:
 class FinalizedBox(Box[int]):
     def __del__(self) -> None:
         self.item = 0
+
+
+@dataclass
+class Reflective[T]:
+    @property
+    def item_type(self) -> Any:
+        return self.__orig_class__.__args__[0]  # type: ignore[attr-defined]
+
+
+WITH_ATTRIBUTE = OrderedDict(a=1)
+vars(WITH_ATTRIBUTE)["unit"] = "kg"
 
 
 class Plugin(pydantic.BaseModel):
@@ -84,12 +98,39 @@ def test_array_round_trips(array: Any) -> None:
         (WithLock, WithLock(), r"value.lock is \S+, which has state outside its attributes"),
         (Box, FinalizedBox(1), "has a finalizer, so an annotation must name"),
         (Memoizing, {Memoizing("a")}, "has memoized its hash"),
+        (Reflective, Reflective[int](), "reads its type arguments"),
+        (Any, WITH_ATTRIBUTE, "has the additional attribute unit"),
         (Any, np.array([None]), "holds objects"),
     ],
 )
 def test_result_that_cannot_be_copied_is_refused(hint: Any, value: Any, reason: str) -> None:
     with pytest.raises(SerializationError, match=reason):
         store(hint, value)
+
+
+@pytest.mark.parametrize("safety", uuid.SafeUUID)
+def test_uuid_keeps_its_safety(safety: uuid.SafeUUID) -> None:
+    restored = ResultCodec().loads(Codec(JSON), store(Any, uuid.UUID(int=7, is_safe=safety)))
+    assert (restored, restored.is_safe) == (uuid.UUID(int=7), safety)
+
+
+@pytest.mark.parametrize("count", [1, COLUMN_LENGTH_MIN])
+def test_sqlalchemy_rows_are_stored_as_dicts_only(count: int) -> None:
+    table = sqlalchemy.Table("users", sqlalchemy.MetaData(), sqlalchemy.Column("id", sqlalchemy.Integer))
+    engine = sqlalchemy.create_engine("sqlite://")
+    with engine.connect() as connection:
+        table.create(connection)
+        connection.execute(table.insert(), [{"id": number} for number in range(count)])
+        rows = connection.execute(sqlalchemy.select(table, sqlalchemy.literal(1).label("one"))).all()
+    engine.dispose()
+    dicts = [dict(row._mapping) for row in rows]
+    for serializer in (JSON, MSGPACK):
+        entry = store(Any, dicts, serializer)
+        assert state_of(ResultCodec().loads(Codec(serializer), entry)) == state_of(dicts)
+        assert state_of(load_plain(entry)) == state_of([{"id": number, "one": 1} for number in range(count)])
+    for refused in (rows, rows[0]._mapping):
+        with pytest.raises(SerializationError, match=r"convert it to .* a dict, or, .*pickle"):
+            store(Any, refused)
 
 
 def test_hit_does_not_run_the_code_that_derives_an_attribute(monkeypatch: pytest.MonkeyPatch) -> None:

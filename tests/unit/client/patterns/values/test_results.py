@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_interface
 from pathlib import Path
+from types import GenericAlias
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, NewType, Optional, Self, TypedDict
 from zoneinfo import ZoneInfo
 
@@ -264,6 +265,10 @@ def store(hint: Any, value: Any, serializer: Serializer = JSON) -> Entry:
         (UserPage, UserPage([ADA])),
         (Team, {"lead": ADA, "parts": [{"lead": ADA}]}),
         (Item, ITEM),
+        (Any, [2**70, -(2**70), (2**64,)]),
+        (Any, [np.datetime64("2026-01"), np.timedelta64(1, "D"), np.longlong(1), np.longdouble(1) / 3]),
+        (Any, [np.complex64(1j), np.bytes_(b"a\0"), np.str_("a\0")]),
+        (Any, Counter[str]("a")),
         (list[float], [np.float64(0.1), np.float32(0.1), np.int64(1), np.bool(True), np.str_("a")]),
         (User | NotFoundError, NotFoundError(7)),
         (Account, Member(None, Planet.EARTH)),
@@ -359,7 +364,7 @@ def test_unsupported_return_type_is_rejected_at_decoration() -> None:
     [
         (Login, [Login(password="hunter2")], r"value\[0\].password is \S+SecretStr, which is a secret"),  # type: ignore[arg-type]
         (Colour, [Colour.RED, print], r"value\[1\] is builtin_function_or_method"),
-        (Customer, {"a": Customer(1)}, r"value\['a'\] is \S+Customer, which is an ORM row"),
+        (Customer, {"a": Customer(1)}, r"value\['a'\] is \S+Customer, which is an ORM row.*convert it to"),
         (Account, Account((ADA,)), r"value.token\[0\] is \S+User, which no annotation names"),
         (int, http.HTTPStatus.OK, "value is http.HTTPStatus, which no annotation names"),
         (
@@ -440,7 +445,8 @@ def test_annotations_may_name_classes_that_only_type_checkers_import() -> None:
     def load(_: Fraction) -> list[Share]:
         return [Share(None, ADA)]
 
-    assert codec_of_loader(load, None).loads(Codec(JSON), store(Share, [Share(None, ADA)])) == load(None)  # type: ignore[arg-type]
+    entry = store(list[Share], [Share(None, ADA)])
+    assert codec_of_loader(load, None).loads(Codec(JSON), entry) == load(None)  # type: ignore[arg-type]
 
 
 @dataclass
@@ -458,7 +464,7 @@ class Leaf(Node):
 
 def test_self_is_the_class_of_the_receiver() -> None:
     for receiver in (Node(), Leaf(Colour.RED)):
-        expected = ResultCodec(type(receiver)).fingerprint
+        expected = ResultCodec(GenericAlias(list, type(receiver))).fingerprint
         assert Node.results.codec_for((receiver,)).fingerprint == expected
         assert codec_of_loader(receiver.copy, None).fingerprint == expected
 
