@@ -99,7 +99,9 @@ class BatchLoad:
 
     def _join_flight(self, name: Any) -> tuple[InFlightLoad, bool]:
         request = self.requests[name]
-        return self.read_through.flights.join(request.key, request.tags.variant)
+        return self.read_through.flights.join(
+            request.key, request.tags.variant, frozenset(), request.results.version_fingerprint
+        )
 
     def _read(self, names: Iterable[Any]) -> Steps[dict[Any, ReadResult]]:
         """Read the keys and record usable values in `_found`. Return an empty dict if the cluster is
@@ -197,7 +199,10 @@ class BatchLoad:
             if not (yield from wait):
                 self._abandoned.update(followed.values())
                 return
-            outcome = flight.outcome_for(started_at, self.requests[name].tags)
+            request = self.requests[name]
+            outcome = flight.outcome_for(
+                started_at, request.tags, version=request.results.version_fingerprint
+            )
             if outcome is not None:
                 if outcome.error is not None and outcome.batch_keys and outcome.batch_keys <= keys:
                     raise outcome.error

@@ -333,7 +333,9 @@ class ReadThrough(LoadAndStore):
         abandoned: InFlightLoad | None = None
         while True:
             if abandoned is None:
-                flight, is_leader = self.flights.join(request.key, request.tags.variant, request.databases)
+                flight, is_leader = self.flights.join(
+                    request.key, request.tags.variant, request.databases, request.results.version_fingerprint
+                )
             else:
                 flight, is_leader = InFlightLoad(self.flights.event()), True
             if is_leader:
@@ -355,7 +357,9 @@ class ReadThrough(LoadAndStore):
                 abandoned = flight
             elif flight.is_private and request.source is not None:
                 return (yield from self._load_alone(request))  # taking turns would serialize all calls
-            outcome = flight.outcome_for(started_at, request.tags, request.databases)
+            outcome = flight.outcome_for(
+                started_at, request.tags, request.databases, request.results.version_fingerprint
+            )
             if outcome is not None and outcome.error is not None and not outcome.batch_keys:
                 discard_recordings()
                 raise outcome.error
@@ -496,7 +500,9 @@ class ReadThrough(LoadAndStore):
     def _reload(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         if request.guard is not None and (yield from request.guard.is_ruled_out()):
             return None
-        flight, is_leader = self.flights.join(request.key, request.tags.variant, request.databases)
+        flight, is_leader = self.flights.join(
+            request.key, request.tags.variant, request.databases, request.results.version_fingerprint
+        )
         if not is_leader:
             return None
         outcome = claim = None

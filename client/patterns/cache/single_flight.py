@@ -51,6 +51,7 @@ class InFlightLoad:
         variant: The variant of the leader's call. Other variants cannot use the outcome.
         databases: The databases that the leader's call depends on. For others, it has checked neither the
             leases nor its transactions.
+        version: The fingerprint of the leader's ``version``. Other versions cannot use the outcome.
         has_stale_inputs: Whether the loader's own cached calls may miss commits from before its start.
         is_private: Whether the outcome may differ from the committed state, so it must not be shared.
         has_other_tables: Whether the loader has read tables that the leader's tags do not cover.
@@ -66,6 +67,7 @@ class InFlightLoad:
     done: Any
     variant: bytes = b""
     databases: frozenset[object] = frozenset()
+    version: bytes = b""
     has_stale_inputs: bool = False
     is_private: bool = False
     has_other_tables: bool = False
@@ -82,10 +84,12 @@ class InFlightLoad:
             self.verified_at, self.verified_tags = tick, tags
 
     def outcome_for(
-        self, started_at: int, tags: Tags, databases: frozenset[object] = frozenset()
+        self, started_at: int, tags: Tags, databases: frozenset[object] = frozenset(), version: bytes = b""
     ) -> LoadOutcome | None:
         """Return the outcome, unless it may be stale for a call with these tags that began at this tick."""
-        if tags.variant != self.variant or self.is_private or not databases <= self.databases:
+        if tags.variant != self.variant or version != self.version:
+            return None
+        if self.is_private or not databases <= self.databases:
             return None
         if databases and self.has_stale_inputs and is_in_load():
             return None
@@ -110,14 +114,14 @@ class InFlightLoads:
         """Advances the logical clock and returns its value."""
 
     def join(
-        self, key: str, variant: bytes = b"", databases: frozenset[object] = frozenset()
+        self, key: str, variant: bytes = b"", databases: frozenset[object] = frozenset(), version: bytes = b""
     ) -> tuple[InFlightLoad, bool]:
         """Join or start the load of ``key``. Return the flight and whether the caller is its leader.
 
         The leader must perform the load and call :meth:`complete`.
         """
         check_fork()
-        candidate = InFlightLoad(self.event(), variant, databases)
+        candidate = InFlightLoad(self.event(), variant, databases, version)
         flight = self._flights.setdefault(key, candidate)
         return flight, flight is candidate
 

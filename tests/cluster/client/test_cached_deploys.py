@@ -3,7 +3,9 @@
 import dataclasses
 import datetime
 import logging
+import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -164,6 +166,37 @@ def test_another_version_reloads_a_cached_absence(cluster: Cluster[Any], key: st
     for values in ({}, {other: 1}):
         assert cache.get_or_load_many([other], loader_of(values), 60, absent_ttl=60, version=1) == {}
     assert cache.get_or_load_many([other], loader_of({other: 2}), 60, version=2) == {other: 2}
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_waiter_does_not_get_the_exception_of_another_version(
+    cluster: Cluster[Any], key: str, is_batch: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cache, is_loading, has_joined = Cache(cluster), threading.Event(), threading.Event()
+    join = cache._read_through.flights.join
+
+    def join_and_signal(*args: Any) -> Any:
+        flight, is_leader = join(*args)
+        if not is_leader:
+            has_joined.set()
+        return flight, is_leader
+
+    def fail(*_: Any) -> Any:
+        is_loading.set()
+        assert has_joined.wait(30)
+        raise ZeroDivisionError
+
+    def call(load: Callable[..., Any], version: int) -> Any:
+        if is_batch:
+            return cache.get_or_load_many([key], load, 60, version=version)
+        return cache.get_or_load(key, load, 60, version=version)
+
+    monkeypatch.setattr(cache._read_through.flights, "join", join_and_signal)
+    with ThreadPoolExecutor() as pool:
+        leader = pool.submit(call, fail, 1)
+        assert is_loading.wait(30)
+        assert call(loader_of({key: 2}), 2) == {key: 2}
+        assert isinstance(leader.exception(), ZeroDivisionError)
 
 
 def test_value_from_set_needs_no_fingerprint(cluster: Cluster[Any], key: str) -> None:
