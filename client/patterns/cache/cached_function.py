@@ -117,7 +117,7 @@ class CachedFunction:
         """Builds the cache key and the variant of a call."""
         self.key = self._keys.key
         """Builds the key that ``invalidate`` deletes."""
-        self._prefix, self._policy, self._template = prefix, policy, key
+        self._prefix, self._policy = prefix, policy
         self.counts = FUNCTION_TOTALS.add(self, _module_of(function), self._name)
         self.results = FunctionResults(function, serializer, policy.version)
         self._requests: dict[tuple[Any, ...], CacheRequest] = {}
@@ -168,12 +168,14 @@ class CachedFunction:
 
     def start_deletion(self, before: str, after: str = "") -> ResultDeletion:
         """Return the deletion of all results, given the cache's text around each key. Raises UsageError."""
-        return ResultDeletion(self.function, self._template, self._keys.fixed_prefix, before, after)
+        return ResultDeletion(self._keys.pattern, self._keys.fixed_prefix, before, after)
 
     def _build_request(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], key: str, passed: tuple[str, ...]
     ) -> CacheRequest:
         own_key, variant = self.identify(args, kwargs)
+        if (pattern := self._keys.pattern) is not None:
+            pattern.check(own_key.removeprefix(self._prefix))
         tags = self._untagged
         if tags is None or variant:
             tags = Tags.of(self._prefix, self._keys.tags(args, kwargs), variant)

@@ -1,5 +1,6 @@
 """Builds the cache key and tags of a call from its arguments."""
 
+import functools
 import inspect
 import string
 import uuid
@@ -13,13 +14,15 @@ from pycluster.client.patterns.cache.arguments import (
     encode_argument,
     shorten,
 )
+from pycluster.client.patterns.cache.captured_variables import CapturedVariables
 from pycluster.client.patterns.cache.key_errors import argument_error, check_default_key
+from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
-from pycluster.client.patterns.cache.naming import FunctionName, FunctionRegistry, signature_of
+from pycluster.client.patterns.cache.naming import UNASSIGNED, FunctionName, FunctionRegistry, signature_of
 from pycluster.client.patterns.cache.omitted_parameters import OmittedParameters
 from pycluster.client.patterns.cache.tags import encode_variant, extend_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
-from pycluster.client.patterns.cache.wrappers import Positions, positions_of
+from pycluster.client.patterns.cache.wrappers import Positions, overridden_defaults, positions_of
 
 _MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
@@ -38,6 +41,7 @@ class CallKeys:
 
     Attributes:
         fixed_prefix: The text after ``prefix`` with which all of the function's keys start. It may be empty.
+        pattern: The pattern of the key template, or None.
 
     Raises:
         UsageError: a template or ``ignore`` has an unknown name, or a template is required because the
@@ -69,11 +73,22 @@ class CallKeys:
         if len(self._keyed) < len(parameters):
             self._omitted.require_names()
         self._inputs: dict[str, None] = dict.fromkeys(self._keyed if template is None else ())
-        for text in (*(() if template is None else (template,)), *tags):
-            self._add_template(text)
+        self._overridden = overridden_defaults(function)
+        self._check_defaults()
+        if template is not None:
+            self._add_template(template, is_key=True)
+        for tag in tags:
+            self._add_template(tag)
         self._check_ignore(template)
+        self.pattern, self._captured = None, None
         if template is None:
-            check_default_key(function_name, self._signature, self._ignore)
+            check = functools.partial(check_default_key, signature=self._signature, ignore=self._ignore)
+            check(function_name)
+            if function_name.inputs():
+                self._captured = CapturedVariables(function, function_name, check)
+        else:
+            patterns = {} if registry is None else registry.patterns
+            self.pattern = patterns[template] = KeyPattern(template, self._signature, patterns)
         if registry is not None:
             if template is None:
                 registry.add(function_name)
@@ -92,7 +107,12 @@ class CallKeys:
         self._variant = encode_variant(function_name.marks)
         self._variadic = next((one.name for one in parameters.values() if one.kind is one.VAR_POSITIONAL), "")
         self._is_wrapped = positions is not Positions.KEPT
-        self.identify = self._identify_wrapped if self._is_wrapped else self._identify
+        self._marks: Callable[[tuple[Any, ...], Mapping[str, Any]], str] | None = None
+        if self._captured is not None:
+            self._marks = self._captured.marks
+        if self._is_wrapped:
+            self._marks = self._marks_of_wrapped
+        self.identify = self._identify if self._marks is None else self._identify_marked
         """Returns a call's key, and its :attr:`Tags.variant`, which tells apart calls with the same key."""
 
     def key(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
@@ -103,8 +123,12 @@ class CallKeys:
         self._omitted.check_reference(args, kwargs)
         return self._identify(*self._complete(args, kwargs, self._in_key))[0]
 
-    def _identify_wrapped(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
+    def _marks_of_wrapped(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
         marks = self._omitted.check_wrapped_call(args, kwargs)
+        return marks if self._captured is None else marks + self._captured.marks(args, kwargs)
+
+    def _identify_marked(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
+        marks = self._marks and self._marks(args, kwargs)
         key, variant = self._identify(args, kwargs)
         return key, extend_variant(variant, marks) if marks else variant
 
@@ -178,7 +202,7 @@ class CallKeys:
 
         That rules out mutable arguments, and types whose values can equal others, such as 1.0 and True.
         """
-        if self._is_wrapped and (marks := self._omitted.check_wrapped_call(args, kwargs)):
+        if self._marks is not None and (marks := self._marks(args, kwargs)):
             args = (*map(self._bind(args, kwargs).__getitem__, self._inputs), marks)
         elif kwargs or len(args) != self._count or len(args) != len(self._inputs):
             args = tuple(map(self._bind(args, kwargs).__getitem__, self._inputs))
@@ -187,7 +211,7 @@ class CallKeys:
                 return None
         return args
 
-    def _add_template(self, template: str) -> None:
+    def _add_template(self, template: str, *, is_key: bool = False) -> None:
         """Record the parameters that a template uses. Raises UsageError if the function lacks one."""
         parameters, used = self._signature.parameters, set(self._inputs)
         for field in placeholder_names(template):
@@ -199,7 +223,18 @@ class CallKeys:
                 )
             used.add(name)
             self._omitted.require_names()
+            if not is_key:
+                self._omitted.require_exact_names()
         self._inputs = {name: None for name in parameters if name in used}
+        self._check_defaults()
+
+    def _check_defaults(self) -> None:
+        """Raise UsageError if a key or a template could get another default than the function does."""
+        if names := [name for name in self._inputs if name in self._overridden]:
+            raise UsageError(
+                f"another decorator of {self._function.text} has its own default for {' and '.join(names)}; "
+                "give the function the same default, or put `cached` below that decorator"
+            )
 
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
         if self._names is not None and len(args) <= len(self._names):
@@ -236,8 +271,10 @@ class CallKeys:
 
     def _check_ignore(self, template: str | None) -> None:
         """Raise UsageError if ``ignore`` has a name that is unknown, or that the key template uses."""
+        # A helper that is defined later may capture any name.
+        is_complete = all(value is not UNASSIGNED for _, _, value in self._function.cells)
         for name in self._ignore:
-            if name not in self._signature.parameters and name not in self._function.ignored:
+            if is_complete and name not in self._signature.parameters and name not in self._function.ignored:
                 raise UsageError(
                     f"ignore lists {name!r}, but {self._function.text} has no such parameter or captured "
                     "variable"

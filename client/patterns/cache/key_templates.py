@@ -218,6 +218,6 @@ def _repr_of_scalars(value: Any) -> str | None:
 
 
 def _has_address(value: Any) -> bool:
-    if isinstance(value, (list, tuple, set, frozenset, dict)):
-        return any(map(_has_address, value.items() if isinstance(value, dict) else value))
+    if isinstance(value, (list, tuple, set, frozenset, dict, frozendict)):
+        return any(map(_has_address, value.items() if isinstance(value, Mapping) else value))
     return not isinstance(value, (str, bytes)) and ADDRESS_TEXT in repr(value)

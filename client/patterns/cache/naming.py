@@ -2,6 +2,7 @@
 
 import annotationlib
 import dataclasses
+import dis
 import functools
 import hashlib
 import inspect
@@ -9,7 +10,7 @@ import itertools
 import logging
 import re
 import types
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from pathlib import PurePath
 from typing import Any, Final
 
@@ -25,9 +26,14 @@ from pycluster.client.patterns.cache.arguments import (
     has_encoding,
     qualified_name,
 )
+from pycluster.client.patterns.cache.key_patterns import KeyPattern
 
 log = logging.getLogger(__name__)
 
+UNASSIGNED: Final = object()
+"""Stands for the value of a captured variable that has none."""
+TRANSPARENT_PACKAGES: Final = ("backoff", "opentelemetry", "tenacity")
+"""The packages whose decorators pass arguments and results on unchanged."""
 _LOGGING_PACKAGES: Final = ("loguru", "structlog")
 
 
@@ -51,6 +57,8 @@ class FunctionName:
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
         marks: The marks of the values in the name, the captured value objects, and the :func:`_script_mark`.
+        cells: The captured variables, with their cells and their values.
+        assigned: The ``id`` of each cell that the function assigns itself, such as a call counter.
     """
 
     text: str
@@ -63,6 +71,8 @@ class FunctionName:
     inner: Any = None
     wrappers: tuple[str, ...] = ()
     marks: str = ""
+    cells: list[tuple[str, types.CellType, Any]] = attrs.field(factory=list, repr=False)
+    assigned: set[int] = attrs.field(factory=set)
     _ignore: Collection[str] = ()
     _enclosing: tuple[Any, ...] = ()
 
@@ -103,25 +113,85 @@ class FunctionName:
             else:
                 name.inner, name.wrappers = _unwrap_function(function)
                 defined = name.inner
+                if defined is not function and not inspect.isfunction(defined):
+                    below = cls.of(defined, ignore, name._enclosing)
+                    name._merge(below)
+                    name.inner, name.wrappers = below.inner or defined, name.wrappers + below.wrappers
             if isinstance(defined, types.FunctionType):
                 name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
                 name.marks += _script_mark(defined)
-        elif hasattr(function, "__wrapped__"):  # another cached function, or functools.cache
-            return cls.of(function.__wrapped__, ignore, enclosing)
+        elif hasattr(function, "__wrapped__"):  # a class-based decorator, or functools.cache
+            if not any(function.__wrapped__ is one for one in enclosing):  # else it is a recursive closure
+                name = cls.of(function.__wrapped__, ignore, name._enclosing)
         elif not isinstance(
             owner := getattr(function, "__self__", None), (types.ModuleType, type, type(None))
         ):
             name._add("self", owner)  # a method implemented in C
+        if state := _decorator_state(function):
+            name._add_decorator(function, state)
         return name
 
+    def inputs(self) -> list[tuple[str, types.CellType, Any]]:
+        """Return the :attr:`cells` whose values come from other code than the function itself."""
+        return [one for one in self.cells if one[2] is UNASSIGNED or id(one[1]) not in self.assigned]
+
+    def without_values(self, function: Callable[..., Any]) -> FunctionName:
+        """Return a name with the same text, to which :meth:`add_marks` can add later values."""
+        return FunctionName(self.text, assigned={*self.assigned}, ignore=self._ignore, enclosing=(function,))
+
+    def add_marks(self, values: Mapping[str, Any]) -> None:
+        """Add values to the marks only, because the text must stay the same in all releases."""
+        self._merge(self._name_of(values))
+
+    def _name_of(self, values: Mapping[str, Any], *enclosing: Any) -> FunctionName:
+        """Return a name that has these values in its marks, and no text."""
+        name = FunctionName("", ignore=self._ignore, enclosing=(*self._enclosing, *enclosing))
+        for variable, value in values.items():
+            name._add(variable, value, is_captured=True)
+        name.text, name.marks = "", name.text + name.marks
+        name.keyless, name.unrepresentable = name.keyless + name.unrepresentable, []
+        return name
+
+    def _merge(self, other: FunctionName) -> None:
+        self.marks += other.marks
+        self.keyless += other.keyless
+        self.captured |= {name: other.captured[name] for name in other.keyless if name in other.captured}
+        self._merge_variables(other)
+
+    def _merge_variables(self, other: FunctionName) -> None:
+        self.ignored |= other.ignored
+        self.cells += other.cells
+        self.assigned |= other.assigned
+
+    def _add_decorator(self, decorator: Any, state: Mapping[str, Any]) -> None:
+        """Add the state of a decorator that is an object.
+
+        A top-level function is defined once, so its decorator may hold objects such as a lock. The registry
+        detects a second decorator around the same function.
+        """
+        own = self._name_of(state, decorator)
+        own.marks = f"[{qualified_name(type(decorator))}{own.marks}]"
+        if "<" not in self.text:
+            objects = [id(own.captured.get(name, decorator)) for name in own.keyless]
+            self.wrappers = (str(objects), *self.wrappers) if objects else self.wrappers
+            own.keyless, own.cells = [], []
+        self._merge(own)
+
     def _add_closure(self, function: types.FunctionType) -> None:
+        code = function.__code__
         if function.__name__ == "<lambda>":
-            self.text += _code_digest(function.__code__)
-        for variable, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-            try:
-                self._add(variable, cell.cell_contents, is_captured=True)
-            except ValueError:  # the cell is still empty, as in a recursive closure
-                self._add(variable, [], is_captured=True)
+            self.text += _code_digest(code)
+        assigned = {one.argval for one in dis.get_instructions(code) if one.opname == "STORE_DEREF"}
+        for variable, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+            value, known = contents_of(cell), len(self.keyless)
+            self._add(variable, [] if value is UNASSIGNED else value, is_captured=True)
+            if _is_decorator_setting(function, value):
+                while len(self.keyless) > known:
+                    self.captured.pop(self.keyless.pop(), None)
+            if variable in assigned:
+                self.assigned.add(id(cell))
+            if variable not in self._ignore:
+                self.cells.append((variable, cell, value))
 
     def _add(self, variable: str, value: Any, *, is_captured: bool = False) -> None:
         """Add a value to the name. Empty collections are skipped, because they may be filled later."""
@@ -150,12 +220,10 @@ class FunctionName:
 
         The cached function has the parameters of a function that it wraps, so calls check those defaults.
         """
-        defaults = FunctionName("", ignore=self._ignore, enclosing=(*self._enclosing, function))
-        for parameter, default in _defaults(function).items():
-            defaults._add(parameter, default, is_captured=True)
-        self.marks += defaults.text + defaults.marks
-        self.keyless += [] if is_wrapped else defaults.keyless
-        self.ignored |= defaults.ignored
+        defaults = self._name_of(_defaults(function), function)
+        if is_wrapped:
+            defaults.keyless = []
+        self._merge(defaults)
 
     def _encode(self, variable: str, value: Any) -> Encoding | None:
         """Return the encoding of a value that can be part of the name, or else None."""
@@ -176,7 +244,7 @@ class FunctionName:
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
             self.captured |= {f"{variable}.{name}": one for name, one in inner.captured.items()}
             self.keyless += [f"{variable}.{name}" for name in inner.keyless]
-            self.ignored |= inner.ignored
+            self._merge_variables(inner)
             return inner.text, inner.marks
         if not dataclasses.is_dataclass(value):
             return _encode_plain(value)
@@ -196,6 +264,52 @@ def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -
         )
     except ValueError as exc:  # some functions implemented in C have no signature
         raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
+
+
+def contents_of(cell: types.CellType) -> Any:
+    """Return the value of a captured variable, or :data:`UNASSIGNED`."""
+    try:
+        return cell.cell_contents
+    except ValueError:
+        return UNASSIGNED
+
+
+def package_of(definition: Any) -> str:
+    """Return the top-level package of a class or a function's code, whatever ``functools.wraps`` copied."""
+    is_function = type(definition) is types.FunctionType
+    module = definition.__globals__.get("__name__") if is_function else definition.__module__
+    return str(module).partition(".")[0]
+
+
+def _is_decorator_setting(function: types.FunctionType, value: Any) -> bool:
+    """Return whether a captured value, such as a tracer or a retry policy, belongs to a known decorator."""
+    if package_of(function) in TRANSPARENT_PACKAGES:
+        return value is not vars(function).get("__wrapped__")
+    return package_of(type(value)) in TRANSPARENT_PACKAGES
+
+
+def _decorator_state(function: Any) -> dict[str, Any]:
+    """Return the attributes of a callable object, except those that it has copied from a wrapped function."""
+    kind = type(function)
+    if (wrapper := getattr(function, "_self_wrapper", None)) is not None:  # wrapt's proxy
+        is_global = inspect.isfunction(wrapper) and "<" not in wrapper.__qualname__
+        return {} if is_global else {"wrapper": wrapper}
+    if isinstance(function, type) or not inspect.isfunction(kind.__call__):
+        return {}
+    if package_of(kind) == "pycluster":  # another cached function
+        return {"receiver": bound[0]} if (bound := getattr(function, "_bound", ())) else {}
+    state: Any = object.__getstate__(function) or {}
+    if isinstance(state, tuple):  # the dict and the slots
+        state = {**(state[0] or {}), **state[1]}
+    wrapped = getattr(function, "__wrapped__", UNASSIGNED)
+    own = {
+        name: value
+        for name, value in state.items()
+        if not name.startswith("__")
+        and value is not wrapped
+        and value is not getattr(wrapped, name, UNASSIGNED)
+    }
+    return {"__call__": kind.__call__, **own}
 
 
 def _encode_plain(value: Any) -> Encoding | None:
@@ -218,7 +332,7 @@ def _is_plain(value: Any) -> bool:
 def _is_logger(value: Any) -> bool:
     return (
         isinstance(value, (logging.Logger, logging.LoggerAdapter))
-        or type(value).__module__.partition(".")[0] in _LOGGING_PACKAGES
+        or package_of(type(value)) in _LOGGING_PACKAGES
     )
 
 
@@ -252,17 +366,10 @@ def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:
     wrappers = []
     while isinstance(function, types.FunctionType) and hasattr(function, "__wrapped__"):
         cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
-        values = [f"{name}={text}" for name, cell in cells if (text := _cell_repr(cell)) is not None]
+        values = [f"{name}={text}" for name, cell in cells if (text := _encode_plain(contents_of(cell)))]
         wrappers.append(f"{function.__code__.co_qualname} {' '.join(values)}")
         function = function.__wrapped__
     return function, tuple(wrappers)
-
-
-def _cell_repr(cell: types.CellType) -> Encoding | None:
-    try:
-        return _encode_plain(cell.cell_contents)
-    except ValueError:  # the cell is still empty
-        return None
 
 
 def _code_digest(code: types.CodeType) -> str:
@@ -319,6 +426,8 @@ class FunctionRegistry:
     def __init__(self) -> None:
         self._fingerprints: dict[str, _Fingerprint] = {}
         self._templates: dict[str, str] = {}
+        self.patterns: dict[str, KeyPattern] = {}
+        """The pattern of each key template."""
 
     def add(self, name: FunctionName) -> None:
         """Register a function. Raises UsageError if its keys would collide with another function's."""

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.arguments import PRIMITIVE_TYPES, encode_argument, has_encoding
+from pycluster.client.patterns.cache.arguments import encode_argument, has_encoding, is_same_value
 from pycluster.client.patterns.cache.passed_connections import (
     annotated_classes,
     is_connection,
@@ -34,6 +34,7 @@ class OmittedParameters:
         self, function: str, signature: inspect.Signature, keyed: Collection[str], positions: Positions
     ) -> None:
         self._function, self._positions, self._needs_keywords = function, positions, False
+        self._needs_proof = False
         parameters = signature.parameters.values()
         self._positional = positional = [one for one in parameters if one.kind < one.VAR_POSITIONAL]
         self._is_variadic = any(one.kind is one.VAR_POSITIONAL for one in parameters)
@@ -59,6 +60,10 @@ class OmittedParameters:
         ]
         self._suspects = sorted({*self._leading, *connections})
 
+    def require_exact_names(self) -> None:
+        """Record that tags, dependencies or a guard use arguments, which a variant cannot keep apart."""
+        self._needs_proof = self._positions is Positions.UNKNOWN
+
     def check_wrapped_call(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
         """Check a call through a wrapper that may add or remove arguments, and return marks for its variant.
 
@@ -77,13 +82,19 @@ class OmittedParameters:
                         f"because another decorator may inject {name}; pass the arguments by keyword, or put "
                         "`cached` below that decorator"
                     )
+        if self._needs_proof and self._may_be_shifted(args, kwargs):
+            raise UsageError(
+                f"cannot fill in the tags, dependencies or guard of {self._function} from positional "
+                "arguments, because another decorator may inject or remove one; pass them by keyword, or put "
+                "`cached` below that decorator"
+            )
         marks = ""
         for at in self._omitted:
             if at < len(args) and not self._is_in_place(at, args[at]) and has_encoding(args[at]):
                 marks += f"[{at}={''.join(encode_argument(args[at]))}]"
         if 0 < len(args) <= len(self._positional):
             last, default = args[-1], self._positional[len(args) - 1].default
-            if type(last) is type(default) and _is_same_value(last, default):
+            if type(last) is type(default) and is_same_value(last, default):
                 marks += f"[{len(args)}]"
         return marks
 
@@ -106,6 +117,18 @@ class OmittedParameters:
                 f"cannot name the positional arguments of {self._function}, because another decorator "
                 "injects or removes an argument; pass them by keyword, or put `cached` below that decorator"
             )
+
+    def _may_be_shifted(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> bool:
+        """Return whether the call would also fit the signature with one argument more or less."""
+        last = len(args) - 1
+        if last < self._receivers:
+            return False
+        if last >= len(self._positional):
+            return bool(self._positional[self._receivers :])
+        is_optional = self._positional[last].default is not inspect.Parameter.empty
+        return (is_optional or self._has_free_position(args, kwargs)) and not self._is_in_place(
+            last, args[last]
+        )
 
     def _has_free_position(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> bool:
         """Return whether the signature would accept one more positional argument."""
@@ -141,9 +164,3 @@ class OmittedParameters:
         if value is None:
             return all(one.default is not None for one in self._positional[at + 1 : at + 2])
         return not has_encoding(value)
-
-
-def _is_same_value(value: Any, other: Any) -> bool:
-    if type(value) in PRIMITIVE_TYPES:
-        return repr(value) == repr(other)
-    return has_encoding(value) and has_encoding(other) and encode_argument(value) == encode_argument(other)

@@ -4,16 +4,11 @@ Only a loader stores a load duration in a value's header, so that values from ``
 patterns can remain.
 """
 
-import annotationlib
-import inspect
 import itertools
-import re
-import string
-import uuid
-from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from pycluster.client.errors import UsageError, WrongTypeError, raise_first_error
+from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.errors import PatternError
 from pycluster.client.patterns.steps.scan_deletion import ScanDeletion, escape_glob
 from pycluster.client.patterns.steps.scripts import Script, is_refused
@@ -35,7 +30,6 @@ SWAP_BATCH_SIZE: Final = 50
 ATTEMPTS_MAX: Final = 8
 _LOCK_START: Final = LoadLock(b"").raw
 _LOAD_DURATION: Final = slice(12, 16)
-_SEPARATOR_FREE_ANNOTATIONS: Final = (int, "int", uuid.UUID, "UUID", "uuid.UUID")
 
 # A refresh gives a value the ID (0, N). Changing N keeps the value, but the refresh is not stored.
 _DELETE_SCRIPT: Final = Script(
@@ -64,8 +58,7 @@ class ResultDeletion(ScanDeletion):
     """Deletes the values that loaders have stored, or are loading, under the keys of one function.
 
     Args:
-        function: The function.
-        template: Its key template, or None.
+        pattern: The pattern of the function's key template, or None if it has default keys.
         fixed_prefix: The text with which its keys start, after ``before``.
         before: The text that the cache puts before each key.
         after: The text that the cache puts after each key.
@@ -74,20 +67,18 @@ class ResultDeletion(ScanDeletion):
         UsageError: ``fixed_prefix`` is empty.
     """
 
-    def __init__(
-        self, function: Callable[..., Any], template: str | None, fixed_prefix: str, before: str, after: str
-    ) -> None:
+    def __init__(self, pattern: KeyPattern | None, fixed_prefix: str, before: str, after: str) -> None:
         if not fixed_prefix:
             raise UsageError(
-                f"clear() cannot find the results with the key {template!r}, because it has no fixed prefix; "
+                "clear() cannot find the function's results, because its key template has no fixed prefix; "
                 "start the key with text that is unique to the function"
             )
         super().__init__(escape_glob(before + fixed_prefix) + "*", "string")
-        own = f"{re.escape(fixed_prefix)}.*" if template is None else _template_regex(template, function)
-        self._regex = re.compile(re.escape(before) + own + re.escape(after), re.DOTALL)
+        self._key_pattern, self._before, self._after = pattern, before, after
 
     def _is_candidate(self, key: str) -> bool:
-        return self._regex.fullmatch(key) is not None
+        own = key.removeprefix(self._before).removesuffix(self._after)
+        return key.endswith(self._after) and (self._key_pattern is None or self._key_pattern.covers(own))
 
     def _delete(self, keys: list[str]) -> Steps[int]:
         replies = yield SendAll([_DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys])
@@ -145,18 +136,3 @@ def _swap_for(key: str, raw: bytes) -> Swap | None:
 
 def _deletes_result(swap: Swap) -> bool:
     return swap.value is None and not (swap.expected or b"").startswith(_LOCK_START)
-
-
-def _template_regex(template: str, function: Callable[..., Any]) -> str:
-    """Return a regular expression for all keys that a template can produce.
-
-    An integer or a UUID has no separator, so ``user:{id}`` does not match another function's ``user:7:cart``.
-    """
-    parameters = inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF).parameters
-    regex = ""
-    for literal, field, spec, _ in string.Formatter().parse(template):
-        regex += re.escape(literal)
-        if field is not None:
-            annotation = parameters[field].annotation if field in parameters and not spec else None
-            regex += "[^:/|]*" if annotation in _SEPARATOR_FREE_ANNOTATIONS else ".*"
-    return regex

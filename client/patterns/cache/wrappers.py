@@ -7,12 +7,15 @@ import dis
 import enum
 import functools
 import inspect
+import itertools
 import types
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from pycluster.client.patterns.cache.naming import signature_of
+from pycluster.client.patterns.cache.arguments import is_same_value
+from pycluster.client.patterns.cache.naming import TRANSPARENT_PACKAGES, contents_of, package_of, signature_of
 
+_LRU_CACHE: Final = type(functools.cache(int))
 _LOADS: Final = ("LOAD_FAST", "LOAD_DEREF")
 _PACKING: Final = frozenset({"BUILD_LIST", "BUILD_TUPLE", "LIST_EXTEND", "CALL_INTRINSIC_1", "EXTENDED_ARG"})
 _AFTER_POSITIONAL: Final = frozenset({"BUILD_MAP", "PUSH_NULL", "CALL", "CALL_FUNCTION_EX"})
@@ -23,30 +26,83 @@ class Positions(enum.IntEnum):
 
     KEPT = enum.auto()
     """There is no wrapper, or it calls the function with its own positional arguments."""
+    EXTENDED = enum.auto()
+    """The wrapper also passes keyword arguments of its own."""
     UNKNOWN = enum.auto()
-    """The wrapper adds trailing arguments, or leaves the call to other code, as tenacity does."""
+    """The wrapper adds trailing arguments, or leaves the call to other code."""
     SHIFTED = enum.auto()
     """The wrapper passes an argument at another position."""
 
 
 def positions_of(function: Any) -> Positions:
     """Return what a function's wrappers do with the positional arguments of a call."""
+    return max(itertools.starmap(_positions_of_wrapper, _wrappers_of(function)), default=Positions.KEPT)
+
+
+def overridden_defaults(function: Any) -> set[str]:
+    """Return the parameters for which a wrapper has another default than the function's signature."""
+    reported, found = signature_of(function).parameters, set[str]()
+    for wrapper, wrapped in _wrappers_of(function):
+        if isinstance(wrapper, functools.partial):
+            found.update(reported.keys() & wrapper.keywords)
+            continue
+        if type(wrapper) is types.FunctionType:
+            own = list(signature_of(wrapper, follow_wrapped=False).parameters.values())
+        elif inspect.isfunction(wrapper := type(wrapper).__call__):
+            own = list(signature_of(wrapper).parameters.values())[1:]
+        else:
+            continue
+        inner = list(signature_of(wrapped).parameters)
+        for at, one in enumerate(own):
+            is_renamed = one.name not in inner and one.kind < one.VAR_POSITIONAL and at < len(inner)
+            name = inner[at] if is_renamed else one.name
+            default = reported[name].default if name in reported else one.default
+            if not (
+                one.default is one.empty or one.default is default or is_same_value(one.default, default)
+            ):
+                found.add(name)
+        if "setdefault" in wrapper.__code__.co_names:  # as in `kwargs.setdefault("page", 2)`
+            found.update(name for name in reported if name in wrapper.__code__.co_consts)
+    bound = (
+        function.keywords
+        if isinstance(function, functools.partial) and not hasattr(function, "__wrapped__")
+        else ()
+    )
+    return {
+        name for name in found if name not in bound and reported[name].default is not inspect.Parameter.empty
+    }
+
+
+def _wrappers_of(function: Any) -> Iterator[tuple[Any, Any]]:
+    """Yield each wrapper that reports another function's signature, and that function."""
     if isinstance(function, functools.partial):
-        return positions_of(function.func)
-    if isinstance(function, types.MethodType):
-        return positions_of(function.__func__)
-    if (wrapped := getattr(function, "__wrapped__", None)) is None:
-        return Positions.KEPT
-    # `functools.wraps` copies this attribute, so only a different one describes the wrapper.
-    declared = getattr(function, "__signature__", None)
-    if declared is not None and declared is not getattr(wrapped, "__signature__", None):
-        return Positions.KEPT
-    own = _read_wrapper(function, wrapped) if isinstance(function, types.FunctionType) else Positions.UNKNOWN
-    return max(own, positions_of(wrapped))
+        if hasattr(function, "__wrapped__"):  # the signature does not reflect the bound arguments
+            yield function, function.func
+        yield from _wrappers_of(function.func)
+    elif isinstance(function, types.MethodType):
+        yield from _wrappers_of(function.__func__)
+    elif (wrapped := getattr(function, "__wrapped__", None)) is not None:
+        # `functools.wraps` copies this attribute, so only a different one describes the wrapper.
+        declared = getattr(function, "__signature__", None)
+        if declared is None or declared is getattr(wrapped, "__signature__", None):
+            yield function, wrapped
+            yield from _wrappers_of(wrapped)
 
 
-def _read_wrapper(wrapper: types.FunctionType, wrapped: Any) -> Positions:
-    """Compare the wrapper's parameters with those of ``wrapped``, and with the calls in its bytecode."""
+def _positions_of_wrapper(wrapper: Any, wrapped: Any) -> Positions:
+    if isinstance(wrapper, functools.partial):
+        return Positions.SHIFTED if wrapper.args else Positions.EXTENDED
+    if type(wrapper) is _LRU_CACHE:
+        return Positions.KEPT
+    if type(wrapper) is not types.FunctionType:
+        # wrapt calls `advice(wrapped, instance, args, kwargs)`.
+        code = getattr(getattr(wrapper, "_self_wrapper", None), "__code__", None)
+        if code is None or code.co_argcount < 4:
+            return Positions.UNKNOWN
+        alias, _, args, _ = code.co_varnames[code.co_argcount - 4 : code.co_argcount]
+        return _read_calls(code, {alias}, (args,), Positions.SHIFTED)
+    if package_of(wrapper) in TRANSPARENT_PACKAGES:
+        return Positions.KEPT
     code, inner = wrapper.__code__, list(signature_of(wrapped).parameters)
     own = code.co_varnames[: code.co_argcount]
     if any(name in inner and inner.index(name) != at for at, name in enumerate(own)):
@@ -55,7 +111,15 @@ def _read_wrapper(wrapper: types.FunctionType, wrapped: Any) -> Positions:
     if code.co_flags & inspect.CO_VARARGS:
         own += (code.co_varnames[code.co_argcount + code.co_kwonlyargcount],)
         changed = Positions.SHIFTED
-    aliases, found = set(_variables_holding(wrapper, wrapped)), list[Positions]()
+    cells = zip(code.co_freevars, wrapper.__closure__ or (), strict=True)
+    return _read_calls(code, {name for name, cell in cells if contents_of(cell) is wrapped}, own, changed)
+
+
+def _read_calls(
+    code: types.CodeType, aliases: set[str], own: tuple[str, ...], changed: Positions
+) -> Positions:
+    """Compare a wrapper's ``own`` parameters with its calls of ``aliases``. The limit is ``changed``."""
+    found = list[Positions]()
     instructions = list(dis.get_instructions(code))
     for index, one in enumerate(instructions):
         names = _variables_of(one)
@@ -83,13 +147,9 @@ def _read_call(instructions: Sequence[dis.Instruction], own: tuple[str, ...]) ->
         return Positions.UNKNOWN
     if names[: len(own)] != own or isinstance(one.argval, slice):
         return Positions.SHIFTED
+    if names == own and one.opname == "LOAD_CONST" and isinstance(one.argval, str):
+        return Positions.EXTENDED
     return Positions.KEPT if names == own and one.opname in _AFTER_POSITIONAL else Positions.UNKNOWN
-
-
-def _variables_holding(function: types.FunctionType, value: Any) -> Iterator[str]:
-    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-        if cell != types.CellType() and cell.cell_contents is value:
-            yield name
 
 
 def _variables_of(instruction: dis.Instruction) -> tuple[str, ...]:

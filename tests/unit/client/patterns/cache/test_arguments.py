@@ -96,3 +96,11 @@ def test_memoized_attributes_do_not_change_the_encoding(define: Any) -> None:
     assert query.parsed is query.parsed
     hash(query)
     assert encode_argument(query) == before
+
+
+@pytest.mark.parametrize("template", [None, "{value}"])
+def test_frozendict_is_identified_by_its_class_items_and_order(template: str | None) -> None:
+    keys = CallKeys(lambda value: value, template, ())
+    values = [frozendict(a=1, b=2), frozendict(b=2, a=1), frozendict(a=1, b=3), {"a": 1, "b": 2}]
+    assert len({keys.identify((value,), {}) for value in values}) == len(values)
+    assert keys.identify((frozendict(a=1, b=2),), {}) == keys.identify((values[0],), {})

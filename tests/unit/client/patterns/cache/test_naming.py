@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import wrapt
 from django.utils.safestring import SafeString
+from opentelemetry.sdk.trace import TracerProvider
 
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
@@ -288,3 +290,98 @@ def test_functions_of_different_scripts_share_keys_but_not_results() -> None:
     for other in (identify("/srv/orders.py", "TABLE[number]"), identify("/opt/users.py", "-number")):
         assert other[0] == users[0] == "__main__.load:1"
         assert other[1] != users[1]
+
+
+def identity(cached: Any) -> tuple[str, bytes]:
+    request = cached._site.request_for((1,), {})
+    assert cached._site.identify((1,), {}) == (request.key, request.tags.variant)
+    return request.key, request.tags.variant
+
+
+def with_late_helper(rate: Any, **options: Any) -> Any:
+    @Cache(Cluster()).cached(1, **options)
+    def price(number: int) -> Any:
+        return tax(number)
+
+    def tax(number: int) -> Any:
+        return price(number - 1) if number else rate
+
+    return price
+
+
+def test_variable_that_is_assigned_after_decoration_is_part_of_the_variant() -> None:
+    one, same, other = (identity(with_late_helper(rate)) for rate in (1, 1, 2))
+    assert one == same != other
+    assert one[0] == other[0] == f"{__name__}.with_late_helper.<locals>.price:1"
+
+
+def test_object_that_is_assigned_after_decoration_needs_a_key_or_ignore() -> None:
+    price = with_late_helper(SHOP)
+    for _ in range(2):
+        with pytest.raises(UsageError, match=r"depends on tax\.rate,"):
+            price(1)
+    for options in ({"ignore": ["rate"]}, {"key": "price:{number}"}):
+        assert identity(with_late_helper(SHOP, **options)) == identity(with_late_helper(Shop(), **options))
+
+
+def test_reassigned_variable_changes_the_variant_unless_the_function_assigns_it() -> None:
+    rate, calls = 1, 0
+
+    def price(number: int) -> int:
+        nonlocal calls
+        calls += 1
+        return number * rate
+
+    cached = Cache(Cluster()).cached(1)(price)
+    first = identity(cached)
+    price(1)
+    assert identity(cached) == first
+    rate = 2
+    assert identity(cached) != first
+    assert identity(cached)[0] == first[0]
+    rate = 1
+    assert identity(cached) == first
+
+
+class Scale:
+    def __init__(self, function: Any, factor: Any) -> None:
+        functools.update_wrapper(self, function)
+        self.function, self.factor = function, factor
+
+    def __call__(self, number: int) -> Any:
+        return self.function(number) * self.factor
+
+
+def scale_with_wrapt(function: Any, factor: Any) -> Any:
+    return wrapt.FunctionWrapper(function, lambda wrapped, _, args, kwargs: wrapped(*args, **kwargs) * factor)
+
+
+@pytest.mark.parametrize("scale", [Scale, scale_with_wrapt, lambda *args: multiplied(1)(Scale(*args))])
+def test_state_of_a_decorator_object_is_part_of_the_variant(scale: Any) -> None:
+    def nested(number: int) -> int:
+        return number
+
+    for function in (double, nested):
+        one, same, other = (identity(Cache(Cluster()).cached(1)(scale(function, n))) for n in (1, 1, 2))
+        assert one == same != other
+        assert one[0] == other[0]
+    with pytest.raises(UsageError, match=r"depends on \S*factor,"):
+        Cache(Cluster()).cached(1)(scale(nested, SHOP))
+    fresh = Cache(Cluster())
+    fresh.cached(1)(scale(double, SHOP))
+    with pytest.raises(UsageError, match="differ in their decorators"):
+        fresh.cached(1)(scale(double, Shop()))
+
+
+def test_tracer_of_a_decorator_is_not_part_of_the_key() -> None:
+    fresh = Cache(Cluster())
+
+    def make() -> Any:
+        @fresh.cached(1, tags=["{number}"])
+        @TracerProvider(shutdown_on_exit=False).get_tracer("shop").start_as_current_span("price")
+        def price(number: int, page: int = 1) -> int:
+            return number
+
+        return price
+
+    assert identity(make()) == identity(make())

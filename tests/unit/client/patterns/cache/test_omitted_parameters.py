@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+import wrapt
 from sqlalchemy.orm import Session
 
 from pycluster.client import Cluster
@@ -95,12 +96,13 @@ def atomic() -> Any:
         (forwarding, Positions.KEPT),
         (atomic(), Positions.KEPT),
         (delegating, Positions.UNKNOWN),
-        (functools.cache, Positions.UNKNOWN),
-        (injecting_keyword, Positions.UNKNOWN),
+        (functools.cache, Positions.KEPT),
+        (injecting_keyword, Positions.EXTENDED),
         (injecting, Positions.SHIFTED),
         (injecting_by_name, Positions.SHIFTED),
         (removing, Positions.SHIFTED),
         (unpacking, Positions.SHIFTED),
+        (lambda function: functools.wraps(function)(functools.partial(function, SESSION)), Positions.SHIFTED),
         (binding, Positions.UNKNOWN),
     ],
 )
@@ -192,3 +194,42 @@ def test_invalidation_finds_the_intended_key_or_raises(options: Any) -> None:
         cached.key(page=1)
     with pytest.raises(TypeError, match="session"):
         cached(tenant=7)
+
+
+@pytest.mark.parametrize("decorate", [injecting_indirectly, removing_indirectly])
+def test_tags_and_dependencies_refuse_arguments_that_a_helper_may_shift(decorate: Any) -> None:
+    def load(user: Any, tenant: int, page: int = 1) -> None: ...
+
+    tagged, dependent = CallKeys(decorate(load), None, ["{tenant}"]), CallKeys(decorate(load), None, ())
+    dependent.value_getter("{tenant}")
+    for keys, args in itertools.product((tagged, dependent), [(7, 1), (7, 1, 2)]):
+        with pytest.raises(UsageError, match="by keyword"):
+            keys.memo_key(args, {})
+    assert tagged.tags((), {"tenant": 7, "user": 1}) == ("7",)
+
+
+def test_tags_accept_arguments_that_cannot_have_shifted() -> None:
+    def typed(tenant: int, language: str = "en") -> None: ...
+
+    def required(tenant: Any) -> None: ...
+
+    def trailing(tenant: Any, session: Any = None) -> None: ...
+
+    proxied = wrapt.FunctionWrapper(items, lambda wrapped, _, args, kwargs: wrapped(*args, **kwargs))
+    for function in (delegating(typed), delegating(required), injecting_keyword(trailing), proxied):
+        assert CallKeys(function, "{tenant}", ["{tenant}"]).identify((7,), {})[0] == "7"
+
+
+def test_wrapper_with_another_default_is_refused_if_the_key_uses_the_parameter() -> None:
+    def setting(*args: Any, **kwargs: Any) -> Any:
+        kwargs.setdefault("page", 2)
+        return items(*args, **kwargs)
+
+    wrappers: list[Any] = [lambda tenant, page=2: items(tenant, page), lambda t, p=2: items(t, p), setting]
+    for wrapper in map(functools.wraps(items), [*wrappers, functools.partial(items, page=2)]):
+        for template, tags in ((None, []), ("{tenant}:{page}", []), ("{tenant}", ["{page}"])):
+            with pytest.raises(UsageError, match="its own default for page"):
+                CallKeys(forwarding(wrapper), template, tags)
+        assert CallKeys(wrapper, "{tenant}", ()).key((7,), {}) == "7"
+    same = functools.wraps(items)(lambda tenant, page=1: items(tenant, page))
+    assert CallKeys(same, "{tenant}:{page}", ()).key((7,), {}) == "7:1"
