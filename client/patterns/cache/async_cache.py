@@ -23,10 +23,10 @@ from pycluster.client.patterns.cache.cached_function import (
     check_guard_without_dependencies,
     copy_function_metadata,
 )
+from pycluster.client.patterns.cache.function_registry import FunctionRegistry
 from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
 from pycluster.client.patterns.cache.key_templates import BatchKeys
 from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, name_of_loader
-from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.settings import is_switched_off

@@ -10,10 +10,10 @@ from pycluster.client.patterns.cache.arguments import TEXT_LENGTH_MAX
 from pycluster.client.patterns.cache.background import check_background_without_dependencies, check_immutable
 from pycluster.client.patterns.cache.call_keys import CallKeys
 from pycluster.client.patterns.cache.counts import FUNCTION_TOTALS, CacheCounters
+from pycluster.client.patterns.cache.function_registry import FunctionRegistry
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
 from pycluster.client.patterns.cache.holders import watch_pools
 from pycluster.client.patterns.cache.lookup import CacheRequest, name_of_loader
-from pycluster.client.patterns.cache.naming import FunctionRegistry
 from pycluster.client.patterns.cache.passed_connections import database_names
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.result_deletion import ResultDeletion

@@ -15,10 +15,11 @@ from pycluster.client.patterns.cache.arguments import (
     shorten,
 )
 from pycluster.client.patterns.cache.captured_variables import CapturedVariables
+from pycluster.client.patterns.cache.function_registry import FunctionRegistry
 from pycluster.client.patterns.cache.key_errors import argument_error, check_default_key
 from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
-from pycluster.client.patterns.cache.naming import UNASSIGNED, FunctionName, FunctionRegistry, signature_of
+from pycluster.client.patterns.cache.naming import UNASSIGNED, FunctionName, signature_of
 from pycluster.client.patterns.cache.omitted_parameters import OmittedParameters
 from pycluster.client.patterns.cache.tags import encode_variant, extend_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters

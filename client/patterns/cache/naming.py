@@ -1,4 +1,4 @@
-"""Names a cached function in its default keys, and detects functions whose keys would collide."""
+"""Names a cached function in its default keys."""
 
 import annotationlib
 import dataclasses
@@ -8,7 +8,6 @@ import hashlib
 import inspect
 import itertools
 import logging
-import re
 import types
 from collections.abc import Callable, Collection, Mapping
 from pathlib import PurePath
@@ -26,9 +25,6 @@ from pycluster.client.patterns.cache.arguments import (
     has_encoding,
     qualified_name,
 )
-from pycluster.client.patterns.cache.key_patterns import KeyPattern
-
-log = logging.getLogger(__name__)
 
 UNASSIGNED: Final = object()
 """Stands for the value of a captured variable that has none."""
@@ -386,73 +382,3 @@ def _code_digest(code: types.CodeType) -> str:
 
     add(code)
     return hashed.hexdigest()
-
-
-@attrs.frozen
-class _Fingerprint:
-    """The properties that distinguish functions of the same name. Captured objects are compared by
-    identity.
-    """
-
-    source: tuple[str, int] | None
-    module_identity: tuple[Any, Any]
-    captured: dict[str, int]
-    inner: Any
-    wrappers: tuple[str, ...]
-
-    def describe_difference(self, other: _Fingerprint) -> str:
-        """Describe how the two functions differ. Return "" if they do not differ, or if one function
-        redefines the other.
-
-        Redefinition is common in notebooks.
-        """
-        if self.inner is other.inner is not None and self.wrappers != other.wrappers:
-            return "their decorators"
-        if self.source is None or other.source is None or self.source[0] != other.source[0]:
-            return ""
-        if any(
-            one is not another
-            for one, another in zip(self.module_identity, other.module_identity, strict=True)
-        ):
-            return ""
-        if self.source != other.source:
-            return "their code"
-        return "" if self.captured == other.captured else " and ".join(self.captured | other.captured)
-
-
-class FunctionRegistry:
-    """A registry of one cache's functions that detects key collisions between them."""
-
-    def __init__(self) -> None:
-        self._fingerprints: dict[str, _Fingerprint] = {}
-        self._templates: dict[str, str] = {}
-        self.patterns: dict[str, KeyPattern] = {}
-        """The pattern of each key template."""
-
-    def add(self, name: FunctionName) -> None:
-        """Register a function. Raises UsageError if its keys would collide with another function's."""
-        captured = {variable: id(value) for variable, value in name.captured.items()}
-        fingerprint = _Fingerprint(name.source, name.module_identity, captured, name.inner, name.wrappers)
-        if differing := self._fingerprints.get(name.text, fingerprint).describe_difference(fingerprint):
-            raise UsageError(
-                f"two cached functions are named {name.text} but differ in {differing}; give each "
-                "an explicit key template with its own prefix and all of its parameters"
-            )
-        self._fingerprints[name.text] = fingerprint
-
-    def add_template(self, template: str, function: str) -> None:
-        """Register a function with an explicit key template, and warn if another function uses the same
-        template.
-
-        This is not an error, because the functions may share their results on purpose.
-        """
-        function = function.partition("[")[0]  # strip the captured values
-        other = self._templates.setdefault(re.sub(r"{[^{}]*}", "{}", template), function)
-        if other != function:
-            log.warning(
-                "%s and %s share cached results because both use the key %r; use distinct keys if "
-                "they return different data",
-                other,
-                function,
-                template,
-            )

@@ -17,8 +17,9 @@ from pycluster.client.patterns.cache.cached_function import (
     check_blocking,
     copy_function_metadata,
 )
+from pycluster.client.patterns.cache.function_registry import FunctionRegistry
 from pycluster.client.patterns.cache.lookup import CacheRequest
-from pycluster.client.patterns.cache.naming import FunctionRegistry, signature_of
+from pycluster.client.patterns.cache.naming import signature_of
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
