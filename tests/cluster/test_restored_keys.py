@@ -64,7 +64,7 @@ def test_deleted_values_return_and_invalidated_tags_do_not(
     semantic = SemanticCache(client, "answers", lambda _prompt: [1.0, 0.0], ttl=TTL_S)
     row = "old"
 
-    @cache.cached(ttl=TTL_S)
+    @cache.cached(ttl=TTL_S, ignore=["row"])  # `row` stands for the database
     def page(size: int) -> str:
         return row * size
 
