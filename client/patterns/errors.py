@@ -60,6 +60,13 @@ class UnreadableValueError(PatternError):
         self.reason = reason
 
 
+class OutdatedResultError(UnreadableValueError):
+    """A stored result is from a function with other classes or another ``version``. It counts as a miss."""
+
+    def __init__(self) -> None:
+        super().__init__("it was stored for other classes or another version")
+
+
 class LoadTimeoutError(PatternError, TimeoutError):
     """Timed out waiting for another caller to load a missing value. That load may still store its result.
 

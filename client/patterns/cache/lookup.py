@@ -22,7 +22,7 @@ from pycluster.client.patterns.cache.grants import GRANTED_LOCK_TTL_MS, LockGran
 from pycluster.client.patterns.cache.guard_filter import GuardCheck
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.errors import PatternError, UnreadableValueError
+from pycluster.client.patterns.errors import OutdatedResultError, PatternError, UnreadableValueError
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import plan_checks, plan_key_checks
 from pycluster.client.patterns.freshness.listing import EMPTY_LISTING, decode_listing, listing_in
@@ -52,7 +52,6 @@ from pycluster.client.patterns.values.envelope import (
     stored_tags,
 )
 from pycluster.client.patterns.values.results import UNANNOTATED, ResultCodec
-from pycluster.client.patterns.values.state_tags import OutdatedResultError
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.protocol.command_table import IDEMPOTENT
 from pycluster.client.protocol.request import KeyReads, PackedRead, Request, packed_read

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from typing import Final
 
+from pycluster.client.patterns.errors import OutdatedResultError
 from pycluster.client.patterns.values.classes import AnnotatedClasses, class_tag
 from pycluster.client.patterns.values.derived_classes import derived_classes
 from pycluster.client.patterns.values.layouts import refusal_reason
-from pycluster.client.patterns.values.state_tags import OutdatedResultError
 
 _NOT_ADMITTED: Final = "no annotation names; annotate the function, such as `-> list[User]`, or the attribute"
 _LAMBDA_REMEDY: Final = " (replace a lambda with `functools.partial` or a named function)"

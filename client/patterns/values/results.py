@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
+from pycluster.client.patterns.errors import OutdatedResultError, SerializationError, UnreadableValueError
 from pycluster.client.patterns.values.annotations import (
     UndefinedName,
     depends_on_receiver,
@@ -48,7 +48,7 @@ from pycluster.client.patterns.values.serializers import (
     has_only_plain_types,
 )
 from pycluster.client.patterns.values.state_reader import Read, exact_reader, plain_reader
-from pycluster.client.patterns.values.state_tags import Memo, OutdatedResultError
+from pycluster.client.patterns.values.state_tags import Memo
 from pycluster.client.patterns.values.state_writer import StateWriter, big_integer_node
 
 RECEIVER_CLASSES_MAX: Final = 64

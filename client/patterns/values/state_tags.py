@@ -3,8 +3,6 @@
 from collections.abc import Callable
 from typing import Final
 
-from pycluster.client.patterns.errors import UnreadableValueError
-
 TAG: Final = "$"
 PARTS: Final = "$parts"
 COLUMNS: Final = "$columns"
@@ -19,13 +17,6 @@ SETS: Final = "sets"
 
 MODEL_SLOTS: Final = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
 """A pydantic model omits these slots if all its fields are set, and it has no extra or private attributes."""
-
-
-class OutdatedResultError(UnreadableValueError):
-    """A stored result is from a function with other classes or another ``version``. It counts as a miss."""
-
-    def __init__(self) -> None:
-        super().__init__("it was stored for other classes or another version")
 
 
 class Memo[K, V](dict[K, V]):

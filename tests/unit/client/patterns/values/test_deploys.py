@@ -10,10 +10,10 @@ import pytest
 from unit.client.patterns.values.oracle import state_of
 
 from pycluster.client.patterns import JSON, PICKLE, SerializationError
+from pycluster.client.patterns.errors import OutdatedResultError
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.patterns.values.results import codec_of_loader
 from pycluster.client.patterns.values.serializers import Codec, Serializer
-from pycluster.client.patterns.values.state_tags import OutdatedResultError
 from pycluster.client.patterns.values.values import ValueCodec
 
 PRELUDE = """
