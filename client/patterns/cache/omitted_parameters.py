@@ -37,6 +37,11 @@ class OmittedParameters:
         self._needs_proof = False
         parameters = signature.parameters.values()
         self._positional = positional = [one for one in parameters if one.kind < one.VAR_POSITIONAL]
+        self._defaults = [
+            (one.name, one.default)
+            for one in parameters
+            if one.name in keyed and one.default is not one.empty
+        ]
         self._is_variadic = any(one.kind is one.VAR_POSITIONAL for one in parameters)
         self._classes = [annotated_classes(one.annotation) for one in positional] + [()]
         self._receivers = has_receiver = bool(positional) and positional[0].name in ("self", "cls")
@@ -96,6 +101,14 @@ class OmittedParameters:
             last, default = args[-1], self._positional[len(args) - 1].default
             if type(last) is type(default) and is_same_value(last, default):
                 marks += f"[{len(args)}]"
+        # A call that omits the argument may get another default from the wrapper.
+        for name, default in self._defaults:
+            if (
+                name in kwargs
+                and type(kwargs[name]) is type(default)
+                and is_same_value(kwargs[name], default)
+            ):
+                marks += f"[{name}]"
         return marks
 
     def check_reference(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:

@@ -220,6 +220,12 @@ def test_tags_accept_arguments_that_cannot_have_shifted() -> None:
         assert CallKeys(function, "{tenant}", ["{tenant}"]).identify((7,), {})[0] == "7"
 
 
+def test_omitted_argument_that_a_wrapper_may_fill_in_changes_the_variant() -> None:
+    wrapper = functools.wraps(items)(lambda *args, **kwargs: items(*args, **{"page": 2, **kwargs}))
+    keys = CallKeys(wrapper, None, ())
+    assert keys.identify((7,), {}) != keys.identify((7,), {"page": 1})
+
+
 def test_wrapper_with_another_default_is_refused_if_the_key_uses_the_parameter() -> None:
     def setting(*args: Any, **kwargs: Any) -> Any:
         kwargs.setdefault("page", 2)
