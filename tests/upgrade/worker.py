@@ -33,7 +33,7 @@ ARGUMENTS = (
     (1, "a"),
     [1, 2],
     {"a": 1},
-    frozenset("abc"),
+    {"a", "b", "c"},
     Colour.RED,
     datetime.date(2020, 1, 2),
     datetime.datetime(2020, 1, 2, tzinfo=datetime.UTC),

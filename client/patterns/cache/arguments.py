@@ -3,7 +3,8 @@
 An encoding has two parts. The *text* goes into the key. It is the same in all releases, so that their clients
 invalidate each other's values. The *marks* hold everything else that a function can observe, such as the
 class of a tuple or the order of a dict. They go into the call's variant, so calls that differ only in their
-marks invalidate each other, but do not share a result.
+marks invalidate each other, but do not share a result. The marks of tuples and enums are those of 0.9.0,
+whose results therefore stay valid.
 """
 
 import collections
@@ -121,7 +122,7 @@ def _encoder(kind: Any) -> _Encoder:
     """Return the encoder of a class that is not primitive. Raises NoEncodingError."""
     name, bases = qualified_name(kind), _base_names(kind)
     if issubclass(kind, enum.Enum):
-        return lambda member: (enum_repr(member), f"{name}.{member._name_ or member._value_}")
+        return functools.partial(_encode_enum, name)
     if issubclass(kind, REPR_TYPES):
         return functools.partial(_encode_repr, "" if kind in REPR_TYPES else name)
     for base, encode in _BUILTIN_ENCODERS.items():
@@ -157,6 +158,12 @@ def _hashed(name: str, content: Encoding) -> Encoding:
     return f"{name}({_digest(content[0])})", content[1]
 
 
+def _encode_enum(name: str, member: enum.Enum) -> Encoding:
+    text = enum_repr(member)
+    is_named = text.startswith(f"<{type(member).__name__}.{member._name_}: ")
+    return text, name if is_named else f"{name}.{member._name_ or member._value_}"
+
+
 def _encode_repr(marks: str, value: Any) -> Encoding:
     if ADDRESS_TEXT in (text := repr(value)):
         raise NoEncodingError(f"a {type(value).__name__} whose repr has a memory address")
@@ -175,7 +182,7 @@ def _encode_numpy(array: Any) -> Encoding:
 
 def _encode_each(values: Iterable[Any]) -> tuple[list[str], str]:
     """Return the text of each value, and their joined marks."""
-    texts, marks = list[str](), ""
+    texts, marks = list[str](), list[str]()
     for value in values:
         kind: type = type(value)
         if kind in PRIMITIVE_TYPES:
@@ -183,14 +190,19 @@ def _encode_each(values: Iterable[Any]) -> tuple[list[str], str]:
         else:
             text, own = _encoder(kind)(value)
             if own:
-                marks += f"{len(texts)}({own})"
+                marks.append(f"{len(texts)}={own}")
             texts.append(text)
-    return texts, marks
+    return texts, f"[{','.join(marks)}]" if marks else ""
 
 
 def _encode_list(values: Iterable[Any]) -> Encoding:
     texts, marks = _encode_each(values)
     return f"[{','.join(texts)}]", marks
+
+
+def _encode_tuple(values: Iterable[Any]) -> Encoding:
+    text, marks = _encode_list(values)
+    return text, f"builtins.tuple{marks}"
 
 
 def _encode_set(values: Collection[Any]) -> Encoding:
@@ -222,7 +234,7 @@ _BUILTIN_ENCODERS: Final[dict[type, _Encoder]] = {
     int: lambda value: (int.__repr__(value), ""),
     float: lambda value: (float.__repr__(value), ""),
     list: _encode_list,
-    tuple: lambda values: _marked("tuple", _encode_list(values)),
+    tuple: _encode_tuple,
     set: _encode_set,
     frozenset: lambda values: _marked("frozenset", _encode_set(values)),
     dict: _encode_dict,

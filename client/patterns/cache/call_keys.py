@@ -1,5 +1,6 @@
 """Builds the cache key and tags of a call from its arguments."""
 
+import enum
 import functools
 import inspect
 import string
@@ -149,8 +150,12 @@ class CallKeys:
         except NoEncodingError as exc:
             arguments = dict(zip(self._keyed, args, strict=True))
             raise argument_error(self._function, self._signature, self._ignore, arguments, exc) from None
-        variant = encode_variant(self._function.marks + marks) if marks else self._variant
-        return self._start + shorten(text[1:-1]), variant
+        key = self._start + shorten(text[1:-1])
+        if not marks:
+            return key, self._variant
+        # The key of a tuple is also that of a list, and the key of an enum omits its module.
+        is_exclusive = any(isinstance(one, (tuple, enum.Enum)) for one in args)
+        return key, encode_variant(self._function.marks + marks, is_exclusive=is_exclusive)
 
     def tags(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the tags for a call."""
