@@ -124,7 +124,7 @@ def _encoder(kind: Any) -> _Encoder:
     if issubclass(kind, enum.Enum):
         return functools.partial(_encode_enum, name)
     if issubclass(kind, REPR_TYPES):
-        return functools.partial(_encode_repr, "" if kind in REPR_TYPES else name)
+        return functools.partial(_encode_repr, "" if kind in (*REPR_TYPES, datetime.datetime) else name)
     for base, encode in _BUILTIN_ENCODERS.items():
         if issubclass(kind, base):
             return encode if kind is base else _subclass_encoder(kind, encode)
