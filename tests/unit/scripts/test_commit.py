@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 CHECKOUT = Path(__file__).resolve().parents[3]
-BUILD = 'cd "$root/scripts/lib"; source venv.sh; source commit.sh; build_commit "$1"; echo "$commit_root"'
+BUILD = 'cd "$root/scripts/lib"; source venv.sh; source commit.sh; build_commit "$@"; echo "$commit_root"'
 VENV = 'fail() { echo "$*" >&2; exit 2; }\nensure_venv() { echo built >>"$root/builds"; }\n'
 
 
@@ -23,7 +23,6 @@ def checkout(tmp_path: Path) -> Path:
     root = tmp_path / "checkout"
     (root / "scripts" / "lib").mkdir(parents=True)
     (root / "scripts" / "lib" / "venv.sh").write_text(VENV)
-    shutil.copy(CHECKOUT / ".python-version", root)
     shutil.copy(CHECKOUT / "scripts" / "lib" / "commit.sh", root / "scripts" / "lib")
     git(tmp_path, "init", "--quiet", str(root))
     for subject in ("first", "second"):
@@ -32,8 +31,8 @@ def checkout(tmp_path: Path) -> Path:
     return root
 
 
-def build(root: Path, revision: str, **variables: str) -> subprocess.CompletedProcess[str]:
-    args = ["bash", "-c", BUILD, "bash", revision]
+def build(root: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    args = ["bash", "-c", BUILD, "bash", *arguments]
     return subprocess.run(
         args, env={"PATH": "/usr/bin:/bin", "root": str(root), **variables}, capture_output=True, text=True
     )
@@ -68,11 +67,11 @@ def test_commit_is_built_without_the_callers_cargo_profile(checkout: Path) -> No
     assert result.stderr == "release\n"
 
 
-@pytest.mark.extended
-def test_commit_without_a_python_version_is_built_with_the_systems_python(checkout: Path) -> None:
-    (checkout / ".python-version").unlink()
-    commit_build(checkout, 'readlink "$root/.venv/bin/python3" >&2')
-    assert build(checkout, "HEAD").stderr == "/usr/bin/python3\n"
+def test_build_with_another_python_has_its_own_directory(checkout: Path) -> None:
+    (python := checkout.parent / "python").write_text('#!/bin/sh\nmkdir "$3"\n')
+    python.chmod(0o755)
+    other, usual = (Path(build(checkout, "HEAD", *each).stdout.strip()) for each in ([str(python)], []))
+    assert ((other / ".venv").exists(), (usual / ".venv").exists()) == (True, False)
 
 
 def test_unknown_revision_exits_with_status_2(checkout: Path) -> None:
