@@ -13,6 +13,8 @@ from itertools import takewhile
 
 OTHER_KEYS = "*"
 """The pattern of the names that share no token with enough other names."""
+WAKEUP_KEYS = "{*}:wake:*"
+"""The one pattern of the short-lived keys through which all cached functions notify their waiters."""
 
 FIELD_SEPARATORS = (":", "/", "|")
 SEPARATORS = ":/|._ {}-"
@@ -31,6 +33,7 @@ STEM_SHARE_MIN = 0.2
 """The required share if letters can follow the stem. It is higher, because many words share a prefix."""
 DEPTH_MAX = 32
 
+_WAKEUP_KEY = re.compile(r"\{.*\}:wake:\w+", re.DOTALL)
 _TOKEN = re.compile(f"[^{SEPARATORS}]*[{SEPARATORS}]|[^{SEPARATORS}]+")
 # Quotes, brackets and commas occur in the arguments of `cached` functions.
 _NOT_A_WORD = re.compile(r"""[0-9*?'"(),\[]""")
@@ -52,8 +55,10 @@ def find_patterns(weights: Mapping[str, float]) -> dict[str, str]:
         `user:*` and `user:*:cart` do; a name is assigned to the most specific one.
     """
     finder = _PatternFinder(weights)
-    finder.partition("", [(name, iter(_TOKEN.findall(name))) for name in weights], DEPTH_MAX)
-    return finder.patterns
+    wakeups = dict.fromkeys(filter(_WAKEUP_KEY.fullmatch, weights), WAKEUP_KEYS)
+    names = [(name, iter(_TOKEN.findall(name))) for name in weights if name not in wakeups]
+    finder.partition("", names, DEPTH_MAX)
+    return finder.patterns | wakeups
 
 
 class PatternMatcher:

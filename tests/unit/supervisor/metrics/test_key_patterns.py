@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
+from pycluster.client.patterns.cache.load_locks import wakeup_key
+from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.supervisor.metrics.usage.patterns import PatternMatcher, find_patterns
 
 
@@ -123,3 +125,12 @@ def test_most_specific_pattern_wins_and_only_the_star_is_special() -> None:
     names = ["user:1\n", "user:1:cart", "user:admin:cart", "a[bc]?:1", "abx:1", "a" + ":" * 500]
     assert matcher.classify(names) == [0, 1, 2, 3, 5, 5]
     assert PatternMatcher([]).classify(["", "a"]) == [0, 0]
+
+
+def test_wakeup_keys_of_all_functions_share_one_pattern() -> None:
+    keys = [f"{function}:{index}" for function in ("user", "order") for index in range(50)]
+    names = [*keys, *(wakeup_key(key, LoadLock(b"r%016x" % index)) for index, key in enumerate(keys))]
+    found = find_patterns(dict.fromkeys(names, 1 / len(names)))
+    patterns = sorted({*found.values()})
+    assert patterns == ["order:*", "user:*", "{*}:wake:*"]
+    assert [patterns[index] for index in PatternMatcher(patterns).classify(found)] == [*found.values()]
