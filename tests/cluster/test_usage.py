@@ -237,16 +237,25 @@ def test_reads_hits_and_evictions_are_attributed_to_their_patterns(
 def test_values_that_a_client_may_reload_have_no_hit_rate(
     node: redis.Redis, command_line: CommandLine
 ) -> None:
-    policies: dict[str, Any] = {"plain": {}, "tagged": {"tags": ["catalog"]}, "stale": {"stale": 600}}
+    policies: dict[str, Any] = {
+        "tagged": {"tags": ["catalog"]},
+        "stale": {"stale": 600},
+        "ahead": {"refresh_ahead": 599.999},
+    }
     with Cluster("127.0.0.1", command_line.config.port) as cluster:
         cache = Cache(cluster)
-        for number in range(600):
+        for number in range(50):
+            cache.set(f"plain:{number}", 0, ttl=600)
+        for number in range(400):
+            cache.get(f"plain:{number % 50}")
+            cache.get_or_load(f"versioned:{number % 50}", int, 600, version=number // 50)
             for name, policy in policies.items():
                 cache.get_or_load(f"{name}:{number % 50}", int, 600, **policy)
     hits = node.info("stats")["keyspace_hits"]
     report = json.loads(command_line.succeed("usage", "--json", *UNHURRIED))
     found = by_pattern(report)
-    assert [found[f"{name}:*"]["hit_share"] is None for name in policies] == [False, True, True]
+    assert [found[f"{name}:*"]["hit_share"] for name in (*policies, "versioned")] == [None] * 4
+    assert found["plain:*"]["hit_share"] == 1
     assert report["total"]["hit_share"] is None
     assert node.info("stats")["keyspace_hits"] - hits < 100
 

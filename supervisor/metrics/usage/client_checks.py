@@ -1,17 +1,16 @@
 """Finds the patterns whose hit rate only the clients know.
 
-A node counts a read as a hit if the key exists. The Python client's caches can still run the loader: a value
-with tags or dependencies may have been invalidated, and a value that outlives its `ttl` may need a refresh.
+A node counts a read as a hit if the key exists. The Python client's caches can still treat it as a miss. A
+value with tags may have been invalidated. A loader's result may also be due for a refresh, or be for another
+version or other arguments, which depends on the caller and cannot be seen in the value.
 """
 
 import struct
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import NamedTuple
 
 import trio
 
-from pycluster.runtime import clock
 from pycluster.supervisor.metrics.usage.node_sampler import Row
 from pycluster.supervisor.metrics.usage.patterns import OTHER_KEYS, PatternMatcher
 from pycluster.supervisor.monitoring.connections.exchange import Command, ProbeError, Query, Replies
@@ -20,15 +19,12 @@ from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, T
 
 KEYS_PER_PATTERN = 8
 """The number of recently read keys that are examined for each pattern on each primary."""
-CLOCK_SKEW_MS_MAX = 1_000
 
 # The format of client/patterns/values/envelope.py, which the supervisor does not import.
-_HEADER = struct.Struct(">2xBxQ4xH")
-"""The flags, the time until which the value is fresh, and the length of the tag list."""
+_HEADER = struct.Struct(">12xLH")
+"""The duration of the load, and the length of the tag list."""
 _VALUE_START = b"\xfc\x01"
 _LOAD_LOCK_START = _VALUE_START + b"\0l"
-_FLAG_FINGERPRINT = 128
-_FINGERPRINT_LINE_BYTES = 34
 
 # ARGV holds each key's database and its name in hexadecimal.
 # Unlike a plain GETRANGE, a script's reads do not enter the samples of a later report.
@@ -38,17 +34,10 @@ for index = 1, #ARGV, 2 do
   local key = ARGV[index + 1]:gsub('..', function(hex) return string.char(tonumber(hex, 16)) end)
   redis.pcall('SELECT', ARGV[index])
   local start = redis.pcall('GETRANGE', key, 0, {_HEADER.size - 1})
-  found[#found + 1] = type(start) == 'string' and {{start, redis.call('PTTL', key)}} or {{'', -2}}
+  found[#found + 1] = type(start) == 'string' and start or ''
 end
 return found
 """
-
-
-class StoredStart(NamedTuple):
-    """The first bytes of a string, and its TTL as PTTL returns it."""
-
-    raw: bytes
-    ttl_ms: int
 
 
 async def find_client_checked(target: Target, reads: Sequence[Row], patterns: Sequence[str]) -> set[str]:
@@ -68,25 +57,16 @@ async def find_client_checked(target: Target, reads: Sequence[Row], patterns: Se
         starts = await NodeConnection(target).query(query, timeout_s=PROBE_TIMEOUT_S, keep_open=False)
     except ProbeError:
         return {*samples}  # an unverified rate is not shown
-    now_ms = clock.unix_ms()
     return {
-        pattern for pattern, each in zip(samples, starts, strict=True) if is_checked_by_client(each, now_ms)
+        pattern for pattern, each in zip(samples, starts, strict=True) if any(map(is_checked_by_client, each))
     }
 
 
-def is_checked_by_client(starts: Sequence[StoredStart], now_ms: int) -> bool:
-    """Return whether a client may reject or refresh values that are like these."""
-    has_value = has_lock = False
-    for raw, ttl_ms in starts:
-        if raw.startswith(_LOAD_LOCK_START):
-            has_lock = True
-        elif raw.startswith(_VALUE_START) and len(raw) >= _HEADER.size:
-            flags, fresh_until_ms, list_bytes = _HEADER.unpack_from(raw)
-            has_tags = list_bytes > (_FINGERPRINT_LINE_BYTES if flags & _FLAG_FINGERPRINT else 0)
-            if has_tags or now_ms + ttl_ms > fresh_until_ms + CLOCK_SKEW_MS_MAX:
-                return True
-            has_value = True
-    return has_lock and not has_value
+def is_checked_by_client(start: bytes) -> bool:
+    """Return whether a client may reject or refresh the string that has these first bytes."""
+    if start.startswith(_LOAD_LOCK_START):
+        return True
+    return start.startswith(_VALUE_START) and len(start) >= _HEADER.size and any(_HEADER.unpack_from(start))
 
 
 def _recent_hits(reads: Sequence[Row], patterns: Sequence[str]) -> dict[str, set[tuple[int, str]]]:
@@ -105,10 +85,10 @@ def _read_starts_command(keys: set[tuple[int, str]]) -> Command:
     return ("EVAL", _READ_STARTS, "0", *args)
 
 
-def _parse_starts(replies: Replies) -> list[list[StoredStart]]:
+def _parse_starts(replies: Replies) -> list[list[bytes]]:
     starts = []
     for reply in replies.values():
         if not isinstance(reply, list):
             raise ProbeError(str(reply))
-        starts.append([StoredStart(raw.encode(errors="surrogateescape"), ttl_ms) for raw, ttl_ms in reply])
+        starts.append([raw.encode(errors="surrogateescape") for raw in reply])
     return starts
