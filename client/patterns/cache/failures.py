@@ -5,7 +5,7 @@ import logging
 from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.errors import LoadFailedError, SerializationError, UnreadableValueError
+from pycluster.client.patterns.errors import LoadFailedError, OutdatedResultError, SerializationError
 from pycluster.client.patterns.values.exceptions import (
     can_rebuild_from_args,
     deserialize_exception,
@@ -71,7 +71,11 @@ def encode_absent_error(error: Exception, absent_errors: tuple[type[Exception], 
 
 
 def decode_absent_error(value: Any, absent_errors: tuple[type[Exception], ...]) -> Exception:
-    """Decode an exception that :func:`encode_absent_error` encoded. Raises UnreadableValueError."""
+    """Decode an exception that :func:`encode_absent_error` encoded.
+
+    Raises:
+        OutdatedResultError: its class has changed, or is not one of the ``absent_errors``.
+    """
     match value:
         case [[str(text)], []]:
             error = deserialize_exception(text, absent_errors)
@@ -81,7 +85,7 @@ def decode_absent_error(value: Any, absent_errors: tuple[type[Exception], ...]) 
             for kind in absent_errors:
                 if kind.__qualname__ == name and can_rebuild_from_args(kind):
                     return kind(*args)
-    raise UnreadableValueError("the cached exception is not listed in absent_errors")
+    raise OutdatedResultError
 
 
 @functools.lru_cache(maxsize=256)

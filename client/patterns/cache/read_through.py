@@ -65,6 +65,7 @@ from pycluster.client.patterns.values.envelope import (
     LoadLock,
     parse_if_tagged,
 )
+from pycluster.client.patterns.values.pickled_classes import PICKLE_END
 from pycluster.client.patterns.values.values import ValueCodec
 from pycluster.client.routing.circuit_breaker import CircuitBreaker
 from pycluster.runtime import clock
@@ -183,7 +184,7 @@ class ReadThrough(LoadAndStore):
                 return MISSING
             if first.lock is not None:
                 self.grants.withdraw_lock(first.lock)
-            if entry.flags or request.results.fingerprint:
+            if entry.flags or request.results.fingerprint or (raw[-1] == PICKLE_END and entry.cost_us):
                 value = request.results.loads(self.values.codec, entry)
             else:
                 value = self.values.codec.loads(entry.code, raw[HEADER_BYTES + len(entry.tags) :])

@@ -31,6 +31,8 @@ from pycluster.client.patterns.values.layouts import (
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
 from pycluster.client.patterns.values.methods import assigned_attributes
 
+CLASSES_MAX: Final = 1_024
+"""Maximum number of classes whose digests are memoized."""
 SCALAR_TYPES: Final = frozenset({str, int, float, bool, types.NoneType})
 _STRUCTURAL_MODULES: Final = frozenset({"builtins", "typing", "collections.abc", "abc"})
 """The classes of these modules only give a result its structure. They do not admit their subclasses."""
@@ -131,6 +133,20 @@ def digest_of(lines: Iterable[str]) -> str:
     return hashlib.blake2b("\n".join(lines).encode("utf-8", "surrogatepass"), digest_size=8).hexdigest()
 
 
+@functools.lru_cache(maxsize=CLASSES_MAX)
+def class_digest(kind: type) -> str:
+    """Return the digest of a class that no annotation names, or "" if no deploy changes the class."""
+    if is_standard_module(str(kind.__module__)) or form_name(kind) is not None:
+        return ""
+    # Some classes do not support introspection. Only their names are compared.
+    return attempt(lambda: AnnotatedClasses(kind, only_records=True).digest(), "unknown")
+
+
+def is_standard_module(name: str) -> bool:
+    """Return whether a module belongs to the standard library."""
+    return name.partition(".")[0] in sys.stdlib_module_names
+
+
 def class_tag(kind: type) -> str:
     """Return the name of a class in a stored result. Its prefix selects the plain form of an instance."""
     if issubclass(kind, enum.Enum):
@@ -153,7 +169,7 @@ def _fields_of(kind: Any) -> dict[str, Any]:
     """Return the attributes that the instances of a class are known to have, with their types or a text."""
     if issubclass(kind, enum.Enum):
         return {name: _constant_text(one._value_) for name, one in kind.__members__.items()}
-    if kind.__module__.partition(".")[0] in sys.stdlib_module_names and not has_declared_fields(kind):
+    if is_standard_module(kind.__module__) and not has_declared_fields(kind):
         return {}
     hints = field_types(kind)
     if is_model(kind):

@@ -2,6 +2,9 @@
 
 ``__init__`` is not called, because its parameters may differ from the exception's ``args``. Cached data must
 never execute code, so classes are looked up among the loaded modules and never imported.
+
+The name of a class from outside the standard library is followed by a space and the class's digest, so a
+process in which the class has other attributes does not rebuild the exception.
 """
 
 import enum
@@ -11,6 +14,7 @@ import types
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from pycluster.client.patterns.values.classes import class_digest
 from pycluster.client.patterns.values.serializers import MSGPACK_EXTENSION_TYPES
 
 _JSON_SCALAR_TYPES: Final = (str, int, float, bool, type(None))
@@ -24,8 +28,8 @@ _SKIPPED_OBJ_DESCRIPTOR: Final = vars(AttributeError)["obj"]
 def serialize_exception(error: Exception, known: Iterable[type[Exception]] = ()) -> str | None:
     """Serialize an exception. Return None if it would not round-trip exactly.
 
-    The traceback and the cause are dropped. Earlier versions can read the result if the exception contains
-    only JSON types.
+    The traceback and the cause are dropped. Earlier versions can read the result if the exception is from the
+    standard library and contains only JSON types.
 
     Args:
         error: The exception.
@@ -61,14 +65,18 @@ def _to_record(error: Exception) -> list[Any]:
         [_to_plain(one) for one in error.args],
         {name: _to_plain(one) for name, one in state.items()},
     )
-    record = [kind.__module__, kind.__qualname__, str(error), args, plain_state]
+    versioned_name = f"{kind.__qualname__} {class_digest(kind)}".rstrip()
+    record = [kind.__module__, versioned_name, str(error), args, plain_state]
     return [*record, slots] if slots or (args, plain_state) != (list(error.args), state) else record
 
 
 def _from_record(record: list[Any], known: Mapping[tuple[str, str], type[Exception]]) -> Exception:
     """Build an exception from its record. Raises one of several exception types on failure."""
     module, name, _, args, state, *more = record
+    name, _, digest = name.partition(" ")
     kind = known.get((module, name)) or _find_loaded_class(module, name, Exception)
+    if digest != class_digest(kind):
+        raise LookupError(f"{module}.{name} has changed")
     # Use the first `__new__` implemented in C, because the `__new__` of a Python class may take different
     # arguments.
     constructors = (vars(one).get("__new__") for one in kind.__mro__)

@@ -2,7 +2,8 @@
 
 The record follows the pickle, where ``pickle.loads`` ignores it. It has a line ``MODULE QUALNAME DIGEST`` for
 each class, and each line is preceded by a newline. Then come the length of these lines and a final byte
-that differs from pickle's.
+that differs from pickle's. If there is no class to record, only another final byte follows. A loader's pickle
+that ends with neither is from release 0.9.0 or earlier, and its classes are unknown.
 """
 
 import functools
@@ -15,16 +16,16 @@ from collections.abc import Collection
 from typing import Any, Final
 
 from pycluster.client.forks import defer_forks
-from pycluster.client.patterns.errors import UnpicklableError
+from pycluster.client.patterns.errors import OutdatedResultError, UnpicklableError, UnreadableValueError
 from pycluster.client.patterns.values.annotations import attempt
-from pycluster.client.patterns.values.classes import AnnotatedClasses
+from pycluster.client.patterns.values.classes import CLASSES_MAX, class_digest, is_standard_module
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
-from pycluster.client.patterns.values.library_types import form_name
 
-CLASSES_MAX: Final = 1_024
-"""Maximum number of classes, and of records, that are memoized."""
+PICKLE_END: Final = pickle.STOP[0]
+"""The last byte of a pickle that nothing follows."""
 _FOOTER: Final = struct.Struct(">Lc")
 _FINAL_BYTE: Final = b"#"
+_NO_RECORD: Final = b"!"
 
 
 def dump_with_classes(value: Any, annotated: Collection[type]) -> bytes:
@@ -35,7 +36,7 @@ def dump_with_classes(value: Any, annotated: Collection[type]) -> bytes:
         raise_if_interrupted(exc, _dump, value)
         raise UnpicklableError(value, str(exc) or repr(exc)) from exc
     record = "".join(sorted(_line(one) for one in classes if one not in annotated)).encode()
-    return payload + record + _FOOTER.pack(len(record), _FINAL_BYTE) if record else payload
+    return payload + (record + _FOOTER.pack(len(record), _FINAL_BYTE) if record else _NO_RECORD)
 
 
 def has_record(payload: bytes) -> bool:
@@ -53,6 +54,33 @@ def are_classes_current(payload: bytes) -> bool:
         if (kind := _find(module, name)) is None or _line(kind) != line:
             return False
     return True
+
+
+def load_unrecorded(payload: bytes) -> Any:
+    """Unpickle a result of an earlier release.
+
+    Raises:
+        OutdatedResultError: it has a class from outside the standard library, which may have changed.
+        UnreadableValueError: it is corrupt.
+    """
+    try:
+        return _load_standard(payload)
+    except OutdatedResultError:
+        raise
+    except Exception as exc:  # corrupt data can raise any exception
+        raise_if_interrupted(exc, _load_standard, payload)
+        raise UnreadableValueError(f"{type(exc).__name__}: {exc}") from exc
+
+
+class _StandardUnpickler(pickle.Unpickler):
+    def find_class(self, module: str, name: str, /) -> Any:
+        if not is_standard_module(module):
+            raise OutdatedResultError
+        return super().find_class(module, name)
+
+
+def _load_standard(payload: bytes) -> Any:
+    return _StandardUnpickler(io.BytesIO(payload)).load()
 
 
 class _RecordingPickler(pickle.Pickler):
@@ -75,11 +103,8 @@ def _dump(value: Any) -> tuple[bytes, set[type]]:
 def _line(kind: type) -> str:
     """Return a class's line, or "" if no deploy changes the class or if it cannot be found by its name."""
     module, name = str(kind.__module__), kind.__qualname__
-    is_fixed = module.partition(".")[0] in sys.stdlib_module_names or form_name(kind) is not None
-    if is_fixed or issubclass(kind, type) or _find(module, name) is not kind:
+    if issubclass(kind, type) or _find(module, name) is not kind or not (digest := class_digest(kind)):
         return ""
-    # Pickle accepts classes that do not support introspection. Only their names are compared.
-    digest = attempt(lambda: AnnotatedClasses(kind, only_records=True).digest(), "unknown")
     return f"\n{module} {name} {digest}"
 
 

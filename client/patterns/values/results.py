@@ -33,9 +33,11 @@ from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 from pycluster.client.patterns.values.layouts import refusal_reason
 from pycluster.client.patterns.values.library_types import qualified_name
 from pycluster.client.patterns.values.pickled_classes import (
+    PICKLE_END,
     are_classes_current,
     dump_with_classes,
     has_record,
+    load_unrecorded,
 )
 from pycluster.client.patterns.values.refusals import PICKLE_REMEDY, RefusedTypeError, remedy_for
 from pycluster.client.patterns.values.serializers import (
@@ -65,7 +67,9 @@ class ResultCodec:
 
     Attributes:
         fingerprint: What every result must have, or b"" if there are no classes and no version.
-        version_fingerprint: The same for the version alone, which is all that an exception depends on.
+        version_fingerprint: The same for the version alone.
+        error_fingerprint: What a cached exception is stored with. It is never empty, because release 0.9.0
+            cannot check the digests of the exception's classes, which are in the payload.
         local_variant: Identifies the codecs that decode alike in this process. A reloaded module has new
             classes with the same fingerprint.
     """
@@ -76,7 +80,8 @@ class ResultCodec:
         self._classes = frozenset(annotated.definitions)
         self._digest = annotated.digest(annotated.structure if self._classes else "", *versions).encode()
         self.fingerprint = self._digest if self._classes or versions else b""
-        self.version_fingerprint = digest_of(versions).encode() if versions else b""
+        self.error_fingerprint = digest_of(versions).encode()
+        self.version_fingerprint = self.error_fingerprint if versions else b""
         self.local_variant = self.fingerprint + b"".join(
             sorted(b" %x" % id(one) for one in annotated.definitions)
         )
@@ -111,9 +116,7 @@ class ResultCodec:
     def accepts(self, entry: Entry) -> bool:
         """Return whether an entry is a result of this codec, or a value that no loader has stored."""
         if entry.flags & FLAG_FINGERPRINT:
-            return entry.fingerprint == (
-                self.version_fingerprint if entry.flags & FLAG_ERROR else self._digest
-            )
+            return entry.fingerprint == (self.error_fingerprint if entry.flags & FLAG_ERROR else self._digest)
         if entry.flags & FLAG_TYPE_CONVERTED:
             return False
         expected = self.version_fingerprint if entry.flags & FLAG_ERROR else self.fingerprint
@@ -126,9 +129,11 @@ class ResultCodec:
         if entry.flags & FLAG_TYPE_CONVERTED:
             return self._parser.parse(entry.code, entry.payload())
         payload = entry.payload()
-        is_pickle = entry.code == _PICKLE_CODE and codec.serializer is PICKLE
-        if is_pickle and has_record(payload) and not are_classes_current(payload):
-            raise OutdatedResultError
+        if entry.code == _PICKLE_CODE and codec.serializer is PICKLE and entry.cost_us and payload:
+            if payload[-1] == PICKLE_END and not entry.flags & (FLAG_ERROR | FLAG_UNWRITTEN):
+                return load_unrecorded(payload)
+            if has_record(payload) and not are_classes_current(payload):
+                raise OutdatedResultError
         return codec.loads(entry.code, payload)
 
     def _dump_state(self, serializer: Serializer, value: Any) -> bytes:

@@ -61,7 +61,7 @@ class ValueCodec:
     ) -> Entry:
         """Encode a loader's result, or with ``FLAG_ERROR`` its exception. Raises SerializationError."""
         if flags:
-            (code, payload), fingerprint = self.codec.dumps(value), results.version_fingerprint
+            (code, payload), fingerprint = self.codec.dumps(value), results.error_fingerprint
         else:
             code, payload, flags, fingerprint = results.dumps(self.codec, value)
         cost_us = max(1, cost_us)  # 0 marks a value that is not from a loader

@@ -13,10 +13,10 @@ from django.conf import settings
 
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns import Cache, SerializationError, WriteBehind
+from pycluster.client.patterns import PICKLE, Cache, SerializationError, WriteBehind
 from pycluster.client.patterns.cache.tags import tags_in
 from pycluster.client.patterns.django import ClusterCache
-from pycluster.client.patterns.values.envelope import HEADER_BYTES
+from pycluster.client.patterns.values.envelope import FOREVER_MS, HEADER_BYTES, pack_envelope
 
 SERIALIZERS = ["json", "msgpack", "pickle"]
 STORED_BY_0_9_0 = {
@@ -98,6 +98,20 @@ def test_other_values_of_0_9_0_are_hits(
     cluster: Cluster[Any], key: str, sample: str, value: Any, hint: Any
 ) -> None:
     assert cache_with_sample(cluster, key, sample).get_or_load(key, loader_of(None, hint), 60) == value
+
+
+@pytest.mark.parametrize("hint", [Any, dict[str, Any]], ids=str)
+def test_pickled_object_of_0_9_0_is_reloaded_silently_without_an_annotated_class(
+    cluster: Cluster[Any], key: str, hint: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    payload, cache = PICKLE.dumps({"user": User("ada")}), Cache(cluster, serializer="pickle")
+    cluster.set(key, pack_envelope(payload, code=PICKLE.code[0], fresh_until_ms=FOREVER_MS, cost_us=1))
+    with caplog.at_level(logging.WARNING):
+        for name in ("grace", "not loaded"):
+            assert cache.get_or_load(key, loader_of({"user": User(name)}, hint), 60) == {
+                "user": User("grace")
+            }
+    assert not caplog.records
 
 
 def test_cached_exception_of_0_9_0_is_a_hit(cluster: Cluster[Any], key: str) -> None:

@@ -1,5 +1,6 @@
 """A result is a miss for a release whose classes differ, and a hit for another process of its own release."""
 
+import datetime
 import pickle
 import re
 import sys
@@ -10,9 +11,15 @@ import pytest
 from unit.client.patterns.values.oracle import state_of
 
 from pycluster.client.patterns import JSON, PICKLE, SerializationError
-from pycluster.client.patterns.errors import OutdatedResultError
-from pycluster.client.patterns.values.envelope import Entry
-from pycluster.client.patterns.values.results import codec_of_loader
+from pycluster.client.patterns.cache.failures import (
+    decode_absent_error,
+    decode_failure,
+    encode_absent_error,
+    encode_failure,
+)
+from pycluster.client.patterns.errors import LoadFailedError, OutdatedResultError
+from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry, pack_envelope, parse_if_value
+from pycluster.client.patterns.values.results import UNANNOTATED, codec_of_loader
 from pycluster.client.patterns.values.serializers import Codec, Serializer
 from pycluster.client.patterns.values.values import ValueCodec
 
@@ -101,6 +108,52 @@ def test_pickle_records_the_classes_that_no_annotation_names(source: str) -> Non
     check_deploy(source, PICKLE)
     load = deploy(source, 1)
     assert pickle.loads(store(load, PICKLE).payload()) == load()
+
+
+def pickle_of_earlier_release(value: Any, cost_us: int) -> Entry:
+    raw = pack_envelope(PICKLE.dumps(value), code=PICKLE.code[0], fresh_until_ms=1, cost_us=cost_us)
+    entry = parse_if_value(raw)
+    assert entry is not None
+    return entry
+
+
+def test_earlier_loaders_pickle_is_a_miss_only_if_it_has_application_classes() -> None:
+    typed, plain = deploy("load = lambda: {'a': [Changed()]}", 1)(), {"a": (datetime.date(2026, 1, 2), {1})}
+    with pytest.raises(OutdatedResultError):
+        UNANNOTATED.loads(Codec(PICKLE), pickle_of_earlier_release(typed, cost_us=1))
+    assert UNANNOTATED.loads(Codec(PICKLE), pickle_of_earlier_release(typed, cost_us=0)) == typed
+    assert UNANNOTATED.loads(Codec(PICKLE), pickle_of_earlier_release(plain, cost_us=1)) == plain
+
+
+def test_pickle_without_recorded_classes_is_a_hit_for_both_releases() -> None:
+    load = deploy("load = lambda: [Same, 1]", 1)
+    entry = store(load, PICKLE)
+    assert not entry.flags
+    assert UNANNOTATED.loads(Codec(PICKLE), entry) == pickle.loads(entry.payload()) == load()
+
+
+@pytest.mark.parametrize("error", ["Missing()", "Subclass()", "KeyError(Missing())"])
+def test_exception_whose_class_has_changed_is_not_rebuilt(error: str) -> None:
+    source = f"""
+class Missing(LookupError):
+    def __init__(self): <<pass//self.status = 404>>
+class Subclass(Missing): pass
+load = lambda: {error}"""
+    raised = deploy(source, 1)()
+    stored, message = encode_absent_error(raised, (LookupError,)), encode_failure(raised)
+    kind = type(deploy(source, 1)())
+    assert type(decode_absent_error(stored, (LookupError,))) is type(decode_failure(message)) is kind
+    deploy(source, 2)
+    with pytest.raises(OutdatedResultError):
+        decode_absent_error(stored, (LookupError,))
+    assert isinstance(decode_failure(message), LoadFailedError)
+
+
+def test_cached_exception_has_a_fingerprint_so_that_earlier_releases_reload_it() -> None:
+    stored = encode_absent_error(KeyError(), (KeyError,))
+    entry = ValueCodec(Codec(PICKLE)).encode_result(UNANNOTATED, stored, 1, 1, b"", FLAG_ERROR)
+    assert entry.fingerprint
+    assert UNANNOTATED.loads(Codec(PICKLE), entry) == stored
 
 
 def test_batch_loader_with_an_undefined_mapping_agrees_with_a_single_loader() -> None:
