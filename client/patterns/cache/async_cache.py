@@ -255,6 +255,8 @@ class AsyncCache:
             SerializationError: the loaded value cannot be serialized.
             Exception: any exception that the loader raises.
         """
+        if not callable(loader):
+            raise UsageError(f"loader must be a function, not {loader!r}; pass `lambda: load(...)`")
         cache_policy = Policy.of(ttl, **policy)
         results = codec_of_loader(loader, cache_policy.version)
         request = CacheRequest(self.prefix + key, Tags.of(self.prefix, tags), cache_policy, results, guard)

@@ -52,19 +52,25 @@ class DecoratedFunction:
 
 def check_async(function: Callable[..., object]) -> None:
     """Raise UsageError unless ``function`` is a coroutine function, as the async cache requires."""
-    _check_not_generator(function)
+    _check_kind(function)
     if not inspect.iscoroutinefunction(function):
+        if inspect.iscoroutinefunction(inspect.unwrap(function)):
+            raise UsageError(
+                f"{function} has a decorator that is not async; put `cached` below that decorator"
+            )
         raise UsageError(f"{function} is not async; use Cache instead of AsyncCache")
 
 
 def check_blocking(function: Callable[..., object]) -> None:
     """Raise UsageError if ``function`` is async or a generator, which the blocking cache cannot handle."""
-    _check_not_generator(function)
+    _check_kind(function)
     if inspect.iscoroutinefunction(function):
         raise UsageError(f"{function} is async; use AsyncCache instead of Cache")
 
 
-def _check_not_generator(function: Callable[..., object]) -> None:
+def _check_kind(function: object) -> None:
+    if isinstance(function, (classmethod, staticmethod)):
+        raise UsageError(f"cannot cache {function}; put `cached` below `@{type(function).__name__}`")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise UsageError(f"{function} is a generator and cannot be cached; return a list instead")
 

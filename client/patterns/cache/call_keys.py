@@ -22,9 +22,10 @@ from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
 from pycluster.client.patterns.cache.naming import UNASSIGNED, FunctionName, signature_of
 from pycluster.client.patterns.cache.omitted_parameters import OmittedParameters
+from pycluster.client.patterns.cache.supplied_parameters import supplied_parameters
 from pycluster.client.patterns.cache.tags import encode_variant, extend_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
-from pycluster.client.patterns.cache.wrappers import Positions, overridden_defaults, positions_of
+from pycluster.client.patterns.cache.wrappers import Positions, positions_of
 
 _MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
@@ -71,12 +72,13 @@ class CallKeys:
             self._keyed if template is None else tuple(map(parameter_of, placeholder_names(template)))
         )
         positions = positions_of(function)
-        self._omitted = OmittedParameters(function_name.text, self._signature, self._in_key, positions)
+        owner = getattr(function, "__qualname__", "").rpartition(".")[0]
+        self._omitted = OmittedParameters(function_name.text, owner, self._signature, self._in_key, positions)
         if len(self._keyed) < len(parameters):
             self._omitted.require_names()
         self._inputs: dict[str, None] = dict.fromkeys(self._keyed if template is None else ())
-        self._overridden = overridden_defaults(function)
-        self._check_defaults()
+        self._supplied = supplied_parameters(function)
+        self._check_supplied()
         if template is not None:
             self._add_template(template, is_key=True)
         for tag in tags:
@@ -96,12 +98,12 @@ class CallKeys:
                 registry.add(function_name)
             else:
                 registry.add_template(template, function_name.text)
-        self._template = None if template is None else KeyTemplate(template)
         self._tags = tuple(tags)
         # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._names = tuple(parameters) if simple else None
         self._defaults = {name: one.default for name, one in parameters.items()}
+        self._template = None if template is None else KeyTemplate(template, self._defaults)
         self._count = len(parameters) if simple else None
         self._keyed_count = self._count if len(self._keyed) == self._count else None
         self.fixed_prefix = self._template.fixed_prefix if self._template else f"{function_name.text}:"
@@ -225,22 +227,25 @@ class CallKeys:
             if name not in parameters:
                 raise UsageError(
                     f"template {template!r} refers to {{{field}}}, but {self._function.text} has no such "
-                    "parameter"
+                    "parameter; insert a captured variable with an f-string, and double the other braces"
                 )
             used.add(name)
             self._omitted.require_names()
             if not is_key:
                 self._omitted.require_exact_names()
         self._inputs = {name: None for name in parameters if name in used}
-        self._check_defaults()
+        self._check_supplied()
 
-    def _check_defaults(self) -> None:
-        """Raise UsageError if a key or a template could get another default than the function does."""
-        if names := [name for name in self._inputs if name in self._overridden]:
-            raise UsageError(
-                f"another decorator of {self._function.text} has its own default for {' and '.join(names)}; "
-                "give the function the same default, or put `cached` below that decorator"
-            )
+    def _check_supplied(self) -> None:
+        """Raise UsageError if a key or a template could get another value than the function does."""
+        if names := [name for name in self._inputs if name in self._supplied]:
+            raise self._supplied_error(f"another decorator supplies {' and '.join(names)}")
+
+    def _supplied_error(self, cause: str) -> UsageError:
+        return UsageError(
+            f"cannot identify the calls of {self._function.text}, because {cause}; put `cached` below that "
+            "decorator"
+        )
 
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
         if self._names is not None and len(args) <= len(self._names):
@@ -256,8 +261,15 @@ class CallKeys:
             else:
                 if not unused:
                     return named
-        if self._is_wrapped:  # the wrapper may supply the missing arguments
+        if self._is_wrapped or self._supplied:  # the wrapper may supply the missing arguments
             args, kwargs = self._complete(args, kwargs, self._inputs)
+            given = self._signature.bind_partial(*args, **kwargs)
+            given.apply_defaults()
+            if missing := [name for name in self._inputs if name not in given.arguments]:
+                raise self._supplied_error(
+                    f"this call omits {' and '.join(missing)}, which another decorator may supply"
+                )
+            return given.arguments
         bound = self._signature.bind(*args, **kwargs)
         bound.apply_defaults()
         return bound.arguments

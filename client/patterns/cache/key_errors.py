@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.arguments import NoEncodingError, has_encoding
+from pycluster.client.patterns.cache.arguments import NoEncodingError, has_encoding, is_scalar, qualified_name
 from pycluster.client.patterns.cache.naming import FunctionName
 from pycluster.client.patterns.cache.passed_connections import (
     annotated_classes,
@@ -22,13 +22,14 @@ from pycluster.client.patterns.cache.passed_connections import (
 def check_default_key(function: FunctionName, signature: inspect.Signature, ignore: Sequence[str]) -> None:
     """Raise UsageError if the results depend on an object that may differ between processes."""
     parameters = signature.parameters
-    if (receiver := next(iter(parameters), None)) in ("self", "cls") and receiver not in ignore:
+    receiver = next(iter(parameters), None)
+    keyed = [name for name in parameters if name not in ignore]
+    connections = [name for name in keyed if _is_annotated_as_connection(parameters[name])]
+    others = [name for name in keyed if name not in connections]
+    if receiver in ("self", "cls") and receiver not in ignore:
         # A subclass can inherit the method, and override what it calls.
         fields = ["self.__class__.__qualname__", "self.id"] if receiver == "self" else ["cls.__qualname__"]
-        others = [name for name in parameters if name != receiver and name not in ignore]
-        connections = [name for name in others if _is_annotated_as_connection(parameters[name])]
-        fields += [name for name in others if name not in connections]
-        suggestion = _suggest_key(function, fields, connections, uses_id=receiver == "self")
+        suggestion = _suggest_key(function, fields + others[1:], connections, uses_id=receiver == "self")
         raise UsageError(f"{function.text} is a method and needs an explicit key{suggestion}")
     if "self" in function.unrepresentable:
         raise UsageError(
@@ -36,7 +37,7 @@ def check_default_key(function: FunctionName, signature: inspect.Signature, igno
             "the object and has all parameters"
         )
     if names := [*function.unrepresentable, *function.keyless]:
-        remedy = "pass an explicit key template that identifies the object and has all parameters"
+        remedy = f"pass an explicit key{_suggest_key(function, others, connections, uses_id=False)}"
         if all(is_connection(function.captured.get(name)) for name in names):
             remedy = _suggest_ignore([*ignore, *(name.rpartition(".")[2] for name in names)])
         raise UsageError(
@@ -63,7 +64,7 @@ def argument_error(
         fields = [f"{name}.id" if name in objects else name for name in arguments if name not in connections]
         remedy = f"pass an explicit key{_suggest_key(function, fields, connections, uses_id=True)}"
     elif defaults:
-        remedy = f"pass a value for {' and '.join(defaults)}, or use a default such as None"
+        remedy = suggest_values(defaults)
     else:
         exceptions = f" except {' and '.join(connections)}" if connections else ""
         remedy = (
@@ -76,6 +77,11 @@ def argument_error(
     )
 
 
+def suggest_values(names: Sequence[str]) -> str:
+    """Return the advice for parameters whose defaults have no encoding, such as FastAPI's ``Query(1)``."""
+    return f"pass a value for {' and '.join(names)}, or use a default such as None"
+
+
 def _is_annotated_as_connection(parameter: inspect.Parameter) -> bool:
     classes = [kind for kind in annotated_classes(parameter.annotation) if kind is not types.NoneType]
     return bool(classes) and all(map(is_connection_class, classes))
@@ -84,14 +90,51 @@ def _is_annotated_as_connection(parameter: inspect.Parameter) -> bool:
 def _suggest_key(
     function: FunctionName, fields: Sequence[str], connections: Sequence[str], *, uses_id: bool
 ) -> str:
-    """Suggest a key with these placeholders, unless the function also depends on captured values."""
-    if "[" in function.text or function.captured or "<lambda>" in function.text:
-        return " template that has all parameters except connections, and identifies the captured values"
-    conditions = ["`id` identifies the object"] if uses_id else []
+    """Suggest a key with these placeholders. It is an f-string if the function has captured values."""
+    name = function.text.partition("[")[0]
+    captured = _captured_fields(function, name)
+    conditions = ["`id` identifies the object"] if uses_id or any(".id" in one for one in captured) else []
     conditions += [f"the result is the same for every {name}" for name in connections]
-    placeholders = "".join(f":{{{field}}}" for field in fields)
     condition = f" if {' and '.join(conditions)}" if conditions else ""
-    return f', such as key="{function.text}{placeholders}"{condition}'
+    placeholders = "".join(f":{{{field}}}" for field in fields)
+    if not captured:
+        return f', such as key="{name}{placeholders}"{condition}'
+    values = "".join(f":{{{field}}}" for field in captured)
+    placeholders = placeholders.replace("{", "{{").replace("}", "}}")
+    definitions = "".join(
+        f". Set {field} to a string that identifies {variable} in every process"
+        for field, variable in captured.items()
+        if variable
+    )
+    return f', such as key=f"{name}{values}{placeholders}"{condition}{definitions}'
+
+
+def _captured_fields(function: FunctionName, name: str) -> dict[str, str]:
+    """Return an f-string's fields for the captured values, each with its variable if the user must define it.
+
+    Only the user knows what identifies an object. Two Flask applications, for example, often have one name.
+    """
+    fields, undefined = dict[str, str](), [*function.unrepresentable, *function.keyless]
+    for variable, _, value in function.inputs():
+        kind: type = type(value)
+        if is_scalar(kind):
+            fields[variable] = ""
+        elif kind is types.FunctionType:
+            if qualified_name(value) != name:  # else it is the function that a decorator has wrapped
+                fields[f"{variable}.__qualname__"] = ""
+        elif (
+            any(path.rpartition(".")[2] == variable for path in undefined)
+            and inspect.getattr_static(value, "id", None) is not None
+        ):
+            fields[f"{variable}.id"] = ""
+        elif has_encoding(value) or issubclass(kind, type):
+            undefined.append(variable)
+    if "[" in function.text and not function.cells:  # the arguments of a partial
+        undefined.append("the function")
+    for path in undefined:
+        if f"{(variable := path.rpartition('.')[2])}.id" not in fields:
+            fields[f"{variable.replace(' ', '_')}_id"] = path
+    return fields
 
 
 def _suggest_ignore(names: Sequence[str]) -> str:

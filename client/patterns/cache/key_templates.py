@@ -19,6 +19,7 @@ from pycluster.client.patterns.cache.arguments import (
     qualified_name,
     shorten,
 )
+from pycluster.client.patterns.cache.key_errors import suggest_values
 from pycluster.client.patterns.cache.passed_connections import is_connection
 from pycluster.client.patterns.cache.tags import Tags, encode_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
@@ -53,14 +54,15 @@ class KeyTemplate:
     """A parsed key template. Raises UsageError if it is invalid.
 
     A placeholder with a conversion or a format, such as ``{day:%Y-%m}``, has the text that the user chose.
-    Any other placeholder identifies its value exactly.
+    Any other placeholder identifies its value exactly. ``defaults`` has the defaults of the parameters.
 
     Attributes:
         fixed_prefix: The text before the first placeholder.
     """
 
-    def __init__(self, template: str) -> None:
+    def __init__(self, template: str, defaults: Mapping[str, Any] = frozendict()) -> None:
         placeholder_names(template)
+        self._defaults = defaults
         self._template, self.fixed_prefix, self._placeholders = template, "", list[_Placeholder]()
         for literal, field, spec, conversion in _FORMATTER.parse(template):
             if not self._placeholders:
@@ -85,7 +87,7 @@ class KeyTemplate:
                 if ADDRESS_TEXT in text and _has_address(value):
                     raise UsageError(
                         f"key template {self._template!r} formats {{{field}}} as a memory address, which "
-                        f"different objects can share; {_remedy(field, value, offers_str=False)}"
+                        f"different objects can share; {self._remedy(field, value, offers_str=False)}"
                     )
             elif (kind := type(value)) is int or kind is uuid.UUID:
                 text = str(value)
@@ -109,13 +111,22 @@ class KeyTemplate:
         except NoEncodingError as exc:
             raise UsageError(
                 f"key template {self._template!r} cannot identify {{{field}}}, because {exc} has no exact "
-                f"encoding; {_remedy(field, value, offers_str=ADDRESS_TEXT not in str(value))}"
+                f"encoding; {self._remedy(field, value, offers_str=ADDRESS_TEXT not in str(value))}"
             ) from None
         kind: type = type(value)
         if is_scalar(kind):
             return format(value), text + marks
         readable = _repr_of_scalars(value)
         return shorten(text) if readable is None else escape_recent_characters(readable), text + marks
+
+    def _remedy(self, field: str, value: Any, *, offers_str: bool) -> str:
+        """Return the advice for a placeholder that cannot identify its value."""
+        if is_connection(value):
+            return "remove the placeholder if the result is the same for every connection"
+        if field in self._defaults and value is self._defaults[field]:
+            return suggest_values([field])
+        alternative = f", or use {{{field}!s}} if its str does" if offers_str else ""
+        return f"name the attributes that identify it{alternative}"
 
     def _is_ambiguous(self, texts: list[str]) -> bool:
         """Tell apart calls such as ``("a:b", "c")`` and ``("a", "b:c")`` for the template ``"{x}:{y}"``.
@@ -177,14 +188,6 @@ def placeholder_names(template: str) -> list[str]:
 def parameter_of(field: str) -> str:
     """Return the parameter in a placeholder's name, such as ``user`` in ``user.id``."""
     return field.partition(".")[0].partition("[")[0]
-
-
-def _remedy(field: str, value: Any, *, offers_str: bool) -> str:
-    """Return the advice for a placeholder that cannot identify its value."""
-    if is_connection(value):
-        return "remove the placeholder if the result is the same for every connection"
-    alternative = f", or use {{{field}!s}} if its str does" if offers_str else ""
-    return f"name the attributes that identify it{alternative}"
 
 
 def _repr_of_scalars(value: Any) -> str | None:

@@ -227,7 +227,7 @@ class FunctionName:
             return value.__name__, ""
         if isinstance(value, type):  # a class defined inside a function may differ on each call
             return None if "<" in value.__qualname__ else (qualified_name(value), "")
-        if callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial)):
+        if callable(value) and (_has_name(value) or isinstance(value, functools.partial)):
             if any(value is one for one in self._enclosing):  # a recursive closure
                 return qualified_name(value), ""
             inner = FunctionName.of(value, self._ignore, self._enclosing)
@@ -323,6 +323,13 @@ def _is_plain(value: Any) -> bool:
     if isinstance(value, (list, tuple, set, frozenset, dict)):
         return all(map(_is_plain, value.items() if isinstance(value, dict) else value))
     return False
+
+
+def _has_name(value: Any) -> bool:
+    try:
+        return hasattr(value, "__qualname__")
+    except RuntimeError:  # a context-local proxy outside its context, such as Flask's `current_app`
+        return False
 
 
 def _is_logger(value: Any) -> bool:

@@ -25,16 +25,22 @@ class OmittedParameters:
 
     Args:
         function: The function's name, for error messages.
+        owner: The qualified name of the class or function that defines it, or "".
         signature: Its signature.
         keyed: The parameters that its key uses.
         positions: What its wrappers do with positional arguments.
     """
 
     def __init__(
-        self, function: str, signature: inspect.Signature, keyed: Collection[str], positions: Positions
+        self,
+        function: str,
+        owner: str,
+        signature: inspect.Signature,
+        keyed: Collection[str],
+        positions: Positions,
     ) -> None:
         self._function, self._positions, self._needs_keywords = function, positions, False
-        self._needs_proof = False
+        self._owner, self._needs_proof = owner, False
         parameters = signature.parameters.values()
         self._positional = positional = [one for one in parameters if one.kind < one.VAR_POSITIONAL]
         self._defaults = [
@@ -116,6 +122,12 @@ class OmittedParameters:
         self._check_keywords(args)
         if not self._has_free_position(args, kwargs):
             return
+        if self._receivers and args and not self._may_be_receiver(args[0]):
+            receiver = "class" if self._positional[0].name == "cls" else "instance"
+            raise UsageError(
+                f"`invalidate`, `key` and `refresh` of {self._function} are not bound to a receiver here; "
+                f"pass the {receiver} first"
+            )
         for at in self._leading:
             if at < len(args) and not self._belongs_at(at, args[at]) and not self._is_filler(at, args[at]):
                 raise UsageError(
@@ -123,6 +135,16 @@ class OmittedParameters:
                     f"{self._positional[at].name}, which its key omits, or the next parameter; pass the "
                     "arguments by keyword"
                 )
+
+    def _may_be_receiver(self, value: Any) -> bool:
+        """Return whether a value can be the first argument of a function that starts with `self` or `cls`."""
+        if not self._owner or self._owner.endswith("<locals>"):  # not a method
+            return True
+        if self._positional[0].name == "cls":
+            return isinstance(value, type)
+        return any(base.__qualname__ == self._owner for base in type(value).__mro__) or not has_encoding(
+            value
+        )
 
     def _check_keywords(self, args: tuple[Any, ...]) -> None:
         if self._needs_keywords and len(args) > self._receivers:

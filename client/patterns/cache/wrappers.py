@@ -12,7 +12,6 @@ import types
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from pycluster.client.patterns.cache.arguments import is_same_value
 from pycluster.client.patterns.cache.naming import TRANSPARENT_PACKAGES, contents_of, package_of, signature_of
 
 _LRU_CACHE: Final = type(functools.cache(int))
@@ -36,57 +35,23 @@ class Positions(enum.IntEnum):
 
 def positions_of(function: Any) -> Positions:
     """Return what a function's wrappers do with the positional arguments of a call."""
-    return max(itertools.starmap(_positions_of_wrapper, _wrappers_of(function)), default=Positions.KEPT)
+    return max(itertools.starmap(_positions_of_wrapper, wrappers_of(function)), default=Positions.KEPT)
 
 
-def overridden_defaults(function: Any) -> set[str]:
-    """Return the parameters for which a wrapper has another default than the function's signature."""
-    reported, found = signature_of(function).parameters, set[str]()
-    for wrapper, wrapped in _wrappers_of(function):
-        if isinstance(wrapper, functools.partial):
-            found.update(reported.keys() & wrapper.keywords)
-            continue
-        if type(wrapper) is types.FunctionType:
-            own = list(signature_of(wrapper, follow_wrapped=False).parameters.values())
-        elif inspect.isfunction(wrapper := type(wrapper).__call__):
-            own = list(signature_of(wrapper).parameters.values())[1:]
-        else:
-            continue
-        inner = list(signature_of(wrapped).parameters)
-        for at, one in enumerate(own):
-            is_renamed = one.name not in inner and one.kind < one.VAR_POSITIONAL and at < len(inner)
-            name = inner[at] if is_renamed else one.name
-            default = reported[name].default if name in reported else one.default
-            if not (
-                one.default is one.empty or one.default is default or is_same_value(one.default, default)
-            ):
-                found.add(name)
-        if "setdefault" in wrapper.__code__.co_names:  # as in `kwargs.setdefault("page", 2)`
-            found.update(name for name in reported if name in wrapper.__code__.co_consts)
-    bound = (
-        function.keywords
-        if isinstance(function, functools.partial) and not hasattr(function, "__wrapped__")
-        else ()
-    )
-    return {
-        name for name in found if name not in bound and reported[name].default is not inspect.Parameter.empty
-    }
-
-
-def _wrappers_of(function: Any) -> Iterator[tuple[Any, Any]]:
+def wrappers_of(function: Any) -> Iterator[tuple[Any, Any]]:
     """Yield each wrapper that reports another function's signature, and that function."""
     if isinstance(function, functools.partial):
         if hasattr(function, "__wrapped__"):  # the signature does not reflect the bound arguments
             yield function, function.func
-        yield from _wrappers_of(function.func)
+        yield from wrappers_of(function.func)
     elif isinstance(function, types.MethodType):
-        yield from _wrappers_of(function.__func__)
+        yield from wrappers_of(function.__func__)
     elif (wrapped := getattr(function, "__wrapped__", None)) is not None:
         # `functools.wraps` copies this attribute, so only a different one describes the wrapper.
         declared = getattr(function, "__signature__", None)
         if declared is None or declared is getattr(wrapped, "__signature__", None):
             yield function, wrapped
-            yield from _wrappers_of(wrapped)
+            yield from wrappers_of(wrapped)
 
 
 def _positions_of_wrapper(wrapper: Any, wrapped: Any) -> Positions:
@@ -122,7 +87,7 @@ def _read_calls(
     found = list[Positions]()
     instructions = list(dis.get_instructions(code))
     for index, one in enumerate(instructions):
-        names = _variables_of(one)
+        names = variables_of(one)
         stored = names[:1] if "LOAD" in one.opname else names  # an instruction can store one and load another
         if one.opname.startswith("STORE") and not set(own).isdisjoint(stored):
             found.append(changed if own[-1] in stored else Positions.UNKNOWN)
@@ -140,7 +105,7 @@ def _read_call(instructions: Sequence[dis.Instruction], own: tuple[str, ...]) ->
     names: tuple[str, ...] = ()
     for one in instructions:
         if one.opname.startswith(_LOADS):
-            names += _variables_of(one)
+            names += variables_of(one)
         elif one.opname not in _PACKING:
             break
     if one.argval in ("args", ()):  # `*bound.args` or `**bound.arguments`, after `Signature.bind`
@@ -152,7 +117,8 @@ def _read_call(instructions: Sequence[dis.Instruction], own: tuple[str, ...]) ->
     return Positions.KEPT if names == own and one.opname in _AFTER_POSITIONAL else Positions.UNKNOWN
 
 
-def _variables_of(instruction: dis.Instruction) -> tuple[str, ...]:
+def variables_of(instruction: dis.Instruction) -> tuple[str, ...]:
+    """Return the local and captured variables that an instruction accesses."""
     if instruction.opcode not in dis.haslocal and instruction.opcode not in dis.hasfree:
         return ()
     return instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)

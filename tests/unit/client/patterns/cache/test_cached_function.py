@@ -1,6 +1,7 @@
 """Pickling and introspection of cached functions. These tests need no server."""
 
 import copy
+import functools
 import inspect
 import pickle
 from collections.abc import AsyncIterator, Iterator
@@ -97,3 +98,41 @@ def test_memoized_requests_are_bounded() -> None:
     for product in range(2 * MEMOIZED_REQUESTS_MAX):
         site.request_for((product,), {})
     assert len(site._requests) <= MEMOIZED_REQUESTS_MAX
+
+
+def test_invalidation_of_an_unbound_method_finds_its_key_or_raises() -> None:
+    class Table:
+        @classmethod
+        @cache.cached(ttl=1, key="rows:{page}")
+        def rows(cls, page: int = 1) -> None: ...
+
+        @cache.cached(ttl=1, key="cells:{page}")
+        def cells(self, page: int = 1) -> None: ...
+
+    table: Any = Table
+    assert table.rows.key(Table, 2) == table.rows.key(page=2) == "rows:2"
+    assert table().cells.key(2) == table.cells.key(Table(), 2) == "cells:2"
+    assert (table.rows.key(Table), table().cells.key()) == ("rows:1", "cells:1")
+    for method in (table.rows.invalidate, table.rows.refresh, table().rows.key, table.cells.invalidate):
+        with pytest.raises(UsageError, match=r"pass the (class|instance) first"):
+            method(2)
+
+
+@pytest.mark.parametrize("kind", [classmethod, staticmethod])
+def test_cached_must_be_below_a_method_decorator(kind: Any) -> None:
+    for one in (cache, async_cache):
+        with pytest.raises(UsageError, match=f"put `cached` below `@{kind.__name__}`"):
+            one.cached(ttl=1)(kind(lambda page: page))
+
+
+def test_blocking_wrapper_around_an_async_function_is_reported() -> None:
+    async def load() -> None: ...
+
+    with pytest.raises(UsageError, match="has a decorator that is not async"):
+        async_cache.cached(ttl=1)(functools.wraps(load)(lambda: load()))
+
+
+def test_loader_must_be_callable() -> None:
+    result: Any = 7
+    with pytest.raises(UsageError, match="loader must be a function"):
+        cache.get_or_load("key", result, ttl=1)

@@ -1,11 +1,13 @@
 """The errors for calls without a key, and the remedies that they suggest."""
 
 import functools
+import itertools
 import sqlite3
 from typing import Annotated, Any
 
 import pytest
 from fastapi import Depends, Query
+from flask import Flask, current_app
 from sqlalchemy.orm import Session
 
 from pycluster.client.errors import UsageError
@@ -68,3 +70,36 @@ def test_str_with_a_memory_address_is_not_suggested() -> None:
     for template in ("{session}", "{session!s}"):
         assert "remove the placeholder" in error_of(orders, template, Session(), 7)
     assert "!s" not in error_of(orders, "{user}", None, Client())
+
+
+def test_template_asks_for_a_value_instead_of_the_str_of_a_default() -> None:
+    def route(tenant: int, page: int = Query(1)) -> None: ...
+
+    assert error_of(route, "{tenant}:{page}", 7).endswith(
+        "pass a value for page, or use a default such as None"
+    )
+
+
+def test_key_that_is_suggested_for_a_closure_separates_its_captured_values() -> None:
+    def make(app: Any, client: Any, currency: str) -> Any:
+        def price(number: int) -> Any:
+            return app, client, currency
+
+        return price
+
+    app, other = Flask(__name__), Client()
+    other.id = 8
+    message = error_of(make(app, Client(), "EUR"), None)
+    assert "Set app_id to a string that identifies app" in message
+    suggestion, keys = 'f"' + message.split('"')[1] + '"', set[str]()
+    for app_id, client, currency, number in itertools.product(
+        "ab", (Client(), other), ("EUR", "USD"), (1, 2)
+    ):
+        template = eval(suggestion, {"app_id": app_id, "client": client, "currency": currency})
+        keys.add(CallKeys(make(app, client, currency), template, ()).key((number,), {}))
+    assert len(keys) == 16
+
+
+def test_captured_proxy_needs_a_key_outside_its_context() -> None:
+    app = current_app
+    assert "depends on app," in error_of(lambda: app.name, None)

@@ -135,7 +135,7 @@ def test_closure_over_an_object_needs_a_key_or_ignore() -> None:
     def make(shop: Any, **options: Any) -> Any:
         return fresh.cached(ttl=1, **options)(lambda item: shop.price(item))
 
-    with pytest.raises(UsageError, match=r"depends on shop,.*; pass an explicit key template"):
+    with pytest.raises(UsageError, match=r"depends on shop,.*; pass an explicit key, such as key=f"):
         make(SHOP)
     with pytest.raises(UsageError, match="depends on Kind,"):
         closure_over_class("a")

@@ -115,8 +115,9 @@ def test_wrapper_is_classified_by_its_code(decorate: Any, positions: Positions) 
     [
         *itertools.product(
             [decorate(orders) for decorate in (injecting, injecting_indirectly, injecting_by_name)],
-            [{}, {"ignore": ["session"]}, {"key": "{tenant}:{page}:{size}"}],
+            [{"ignore": ["session"]}, {"key": "{tenant}:{page}:{size}"}],
         ),
+        (injecting_indirectly(orders), {}),
         *itertools.product([removing(items), removing_indirectly(items)], [{}, {"key": "{tenant}:{page}"}]),
     ],
 )
@@ -151,7 +152,7 @@ def test_tags_are_not_filled_from_shifted_arguments(decorate: Any) -> None:
     def typed(session: Session, tenant: int, page: int = 1) -> None: ...
 
     with pytest.raises(UsageError, match="by keyword"):
-        CallKeys(decorate(typed), None, ["tenant:{tenant}"]).identify((7, 1), {})
+        CallKeys(decorate(typed), None, ["tenant:{tenant}"], ignore=["session"]).identify((7, 1), {})
 
 
 def test_session_that_is_injected_by_keyword_may_be_missing() -> None:
@@ -221,7 +222,10 @@ def test_tags_accept_arguments_that_cannot_have_shifted() -> None:
 
 
 def test_omitted_argument_that_a_wrapper_may_fill_in_changes_the_variant() -> None:
-    wrapper = functools.wraps(items)(lambda *args, **kwargs: items(*args, **{"page": 2, **kwargs}))
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return items(*args, **{"page": 2, **kwargs})
+
+    wrapper = functools.wraps(items)(lambda *args, **kwargs: call(*args, **kwargs))
     keys = CallKeys(wrapper, None, ())
     assert keys.identify((7,), {}) != keys.identify((7,), {"page": 1})
 
@@ -234,7 +238,7 @@ def test_wrapper_with_another_default_is_refused_if_the_key_uses_the_parameter()
     wrappers: list[Any] = [lambda tenant, page=2: items(tenant, page), lambda t, p=2: items(t, p), setting]
     for wrapper in map(functools.wraps(items), [*wrappers, functools.partial(items, page=2)]):
         for template, tags in ((None, []), ("{tenant}:{page}", []), ("{tenant}", ["{page}"])):
-            with pytest.raises(UsageError, match="its own default for page"):
+            with pytest.raises(UsageError, match="supplies page; put `cached` below"):
                 CallKeys(forwarding(wrapper), template, tags)
         assert CallKeys(wrapper, "{tenant}", ()).key((7,), {}) == "7"
     same = functools.wraps(items)(lambda tenant, page=1: items(tenant, page))
