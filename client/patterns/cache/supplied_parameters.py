@@ -139,7 +139,7 @@ class _WrapperCode:
                 continue
             if after == ("BINARY_OP", "[]") or before in (("LOAD_ATTR", "get"), ("LOAD_ATTR", "pop")):
                 continue
-            value = self._values.get(one.value) if one.opname == "LOAD" else one.value
+            value: Any = self._values.get(one.value) if one.opname == "LOAD" else one.value
             is_unpacked = type(value) is dict and after.opname.startswith("DICT_")
             for name in value if is_unpacked or after.opname == "CALL_KW" else [value]:
                 if type(name) is str and not (name in self._own and ("LOAD", name) in statement):
