@@ -10,7 +10,7 @@ import sys
 import types
 import typing
 from annotationlib import ForwardRef
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pycluster.client.patterns.values.annotations import (
@@ -133,13 +133,15 @@ def digest_of(lines: Iterable[str]) -> str:
     return hashlib.blake2b("\n".join(lines).encode("utf-8", "surrogatepass"), digest_size=8).hexdigest()
 
 
-@functools.lru_cache(maxsize=CLASSES_MAX)
-def class_digest(kind: type) -> str:
+def _class_digest(kind: type) -> str:
     """Return the digest of a class that no annotation names, or "" if no deploy changes the class."""
     if is_standard_module(str(kind.__module__)) or form_name(kind) is not None:
         return ""
     # Some classes do not support introspection. Only their names are compared.
     return attempt(lambda: AnnotatedClasses(kind, only_records=True).digest(), "unknown")
+
+
+class_digest: Final[Callable[[type], str]] = functools.lru_cache(maxsize=CLASSES_MAX)(_class_digest)
 
 
 def is_standard_module(name: str) -> bool:

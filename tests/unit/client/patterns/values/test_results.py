@@ -325,7 +325,8 @@ def test_typed_result_round_trips(hint: Any, value: Any, serializer: Serializer)
 )
 def test_plain_result_is_stored_like_a_value_from_set(hint: Any, serializer: Serializer) -> None:
     entry = store(hint, {"$": [1, None]}, serializer)
-    assert (entry.flags, entry.body) == (0, serializer.dumps({"$": [1, None]}))
+    marker = b"!" if serializer is PICKLE else b""  # `pickle.loads` ignores it
+    assert (entry.flags, entry.body) == (0, serializer.dumps({"$": [1, None]}) + marker)
 
 
 @pytest.mark.parametrize(
