@@ -133,10 +133,13 @@ def test_direct_psycopg2_connection_is_in_doubt(shop, caplog):
         ):
             reads = shop.cached(lambda read=read: [shop.rows(COUNTER), read()])
             assert_not_cached(reads, caplog, "psycopg2 without an ORM")
-        declared = shop.cached(
-            lambda: connection.cursor().execute("TABLE cats"), depends=[shop.db.rows("animals")]
-        )
-        declared.warm()
+
+        def load():
+            connection.cursor().execute("TABLE cats")
+
+        shop.cached(load, depends=[shop.db.rows("cats")]).warm()
+        # Without the catalog, a followed child cannot be matched with its declared parent.
+        assert_not_cached(shop.cached(load, depends=[shop.db.rows("animals")]), caplog, "reads cats")
 
 
 def test_direct_pg8000_connection_is_in_doubt(shop, caplog):

@@ -8,6 +8,7 @@ import enum
 import os
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -163,8 +164,10 @@ def test_refusal_names_the_key_and_the_line(shop, caplog):
 
 @pytest.mark.parametrize("zone", [datetime.UTC, None])
 def test_current_time_as_a_parameter_is_cached_only_with_declared_rows(shop, caplog, zone):
-    def count(time):
-        return len(shop.connection.execute(f"{COUNTER} WHERE %s > timestamp '2000-01-01'", [time]).fetchall())
+    def count(moment):
+        return len(
+            shop.connection.execute(f"{COUNTER} WHERE %s > timestamp '2000-01-01'", [moment]).fetchall()
+        )
 
     earlier = datetime.datetime.now(zone) - datetime.timedelta(milliseconds=1)
     shop.cached(lambda: count(earlier)).warm()
@@ -172,9 +175,40 @@ def test_current_time_as_a_parameter_is_cached_only_with_declared_rows(shop, cap
     current = shop.cached(lambda: count(datetime.datetime.now(zone)))
     assert_not_cached(current, caplog, "passes the current time to a query")
     shop.cached(lambda: count(datetime.datetime.now(zone)), depends=[shop.db.rows("counters")]).warm()
-    inner = shop.cache.cached(600, key=f"at:{zone}:{{time}}", depends=shop.db)(count)
+    inner = shop.cache.cached(600, key=f"at:{zone}:{{moment}}", depends=shop.db)(count)
     outer = shop.cached(lambda: inner(datetime.datetime.now(zone)))
     assert not any(outer.is_hit() for _ in range(3))
+
+
+@pytest.mark.parametrize("is_literal", [False, True])
+@pytest.mark.parametrize(
+    "clock",
+    [
+        datetime.datetime.now,
+        lambda: datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=-9.5))),
+        lambda: datetime.datetime.now(datetime.UTC).isoformat(),
+        time.time,
+        time.time_ns,
+    ],
+)
+def test_current_time_is_detected_as_text_and_as_a_number(shop, caplog, clock, is_literal):
+    def count(value):
+        query = psycopg.sql.SQL(COUNTER + " WHERE {}::text <> ''")
+        arguments = [query.format(value)] if is_literal else [query.format(psycopg.sql.SQL("%s")), [value]]
+        return len(shop.connection.execute(*arguments).fetchall())
+
+    earlier = clock()
+    shop.cached(lambda: count(earlier)).warm()
+    assert_not_cached(shop.cached(lambda: count(clock())), caplog, "passes the current time to a query")
+
+
+def test_current_time_of_day_is_detected_and_similar_values_are_not(shop, caplog):
+    def count(value):
+        return len(shop.connection.execute(f"{COUNTER} WHERE %s::text <> ''", [value]).fetchall())
+
+    values = "2020-13-45 99:00:00", "9" * 19, 10**400, float("nan"), datetime.datetime.min, datetime.time()
+    shop.cached(lambda: list(map(count, values))).warm()
+    assert_not_cached(shop.cached(lambda: count(datetime.datetime.now().time())), caplog, "current time")
 
 
 def test_enum_with_a_custom_adapter_depends_on_the_whole_table(shop):

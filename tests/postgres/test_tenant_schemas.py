@@ -124,6 +124,21 @@ def test_query_in_a_pipeline_is_cached_only_with_the_full_name(tenants, process)
         assert not any(reads.is_hit("stock") for _ in range(2))
 
 
+def test_query_in_a_pipeline_needs_the_schema_in_its_key(tenants, process):
+    db, reads = process("product")
+    with db.watch(psycopg.connect(tenants.dsn, autocommit=True)) as connection:
+
+        def load():
+            with connection.pipeline():
+                return reads.loaded(connection.execute("SELECT price FROM product").fetchall()[0][0])
+
+        reads.function = lambda key: db._cache.get_or_load(
+            key, load, 600, depends=[db.rows("public.product")]
+        )
+        reads.warm("public")
+        assert not any(reads.is_hit("any") for _ in range(2))
+
+
 @pytest.mark.parametrize("is_automatic", [True, False])
 @pytest.mark.parametrize("how", ["SET search_path = {}", "translate"])
 def test_key_without_the_schema_is_not_cached(process, caplog, how, is_automatic):

@@ -14,7 +14,13 @@ from pycluster.client.patterns.database.statements import Effects
 from pycluster.client.patterns.database.transactions import is_snapshot_level
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
 
-_STATEMENTS: Final = {"callproc": "CALL", "copy_expert": "COPY", "copy_from": "COPY", "copy_to": "COPY"}
+_STATEMENTS: Final = {
+    "callproc": (0, "procname", "CALL {}()"),
+    "copy_expert": (0, "sql", "{}"),
+    "copy_from": (1, "table", 'COPY "{}" FROM STDIN'),
+    "copy_to": (1, "table", 'COPY "{}" TO STDOUT'),
+}
+"""For each method that builds its statement: the index and name of an argument, and the text around it."""
 SENDING_METHODS: Final = frozenset({"execute", "executemany", *_STATEMENTS})
 
 is_recorded: ContextVar[bool] = ContextVar("is_recorded", default=False)
@@ -38,6 +44,15 @@ def unwrap(connection: Any) -> Any:
 def find_watched(driver: object) -> DbapiConnection | None:
     """Return the state of a driver's connection, if it is watched."""
     return None if (reference := watched_by_id.get(id(driver))) is None else reference()
+
+
+def sent_text(
+    method: str, args: tuple[Any, ...], kwargs: dict[str, Any], to_text: Callable[[object], object]
+) -> object:
+    """Return the statement that one of the ``SENDING_METHODS`` sends. ``to_text`` renders composed SQL."""
+    index, keyword, template = _STATEMENTS.get(method, (0, "query", "{}"))
+    text = to_text(args[index] if len(args) > index else kwargs.get(keyword))
+    return text if template == "{}" else template.format(text)
 
 
 @contextlib.contextmanager
@@ -128,11 +143,9 @@ class DbapiConnection(WatchedConnection):
             return method(*args, **kwargs)
 
     def _describe(self, cursor: Any, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Statement:
+        sql = sent_text(name, args[1:], kwargs, functools.partial(self.statement_text, cursor))
         if name in _STATEMENTS:
-            return Statement(
-                _STATEMENTS[name], None, Effects(reads=name == "copy_to", writes=name != "copy_to")
-            )
-        sql = self.statement_text(cursor, args[1] if len(args) > 1 else kwargs.get("query"))
+            return Statement(sql, None, Effects(reads=name == "copy_to", writes=name != "copy_to"))
         return Statement(sql, args[2] if len(args) > 2 else kwargs.get("vars"), None, _is_server_side(cursor))
 
     def _call_cache(self, call: CacheCall) -> Any:

@@ -17,6 +17,7 @@ from pycluster.client.patterns.database.dbapi_hooks import (
     SENDING_METHODS,
     DbapiConnection,
     find_watched,
+    sent_text,
     watched_by_id,
 )
 from pycluster.client.patterns.database.transactions import contained, joined_transactions, record_commit
@@ -62,7 +63,11 @@ class Psycopg2Connection(DbapiConnection):
             return cursor.fetchone()[0] if cursor.description else None
 
     def statement_text(self, cursor: Any, query: object) -> object:
-        return query.as_string(cursor) if isinstance(query, Composable) else query
+        return _statement_text(cursor, query)
+
+
+def _statement_text(cursor: Any, query: object) -> object:
+    return query.as_string(cursor) if isinstance(query, Composable) else query
 
 
 def _is_standby(connection: Any) -> bool:
@@ -70,8 +75,11 @@ def _is_standby(connection: Any) -> bool:
 
 
 @contained
-def _note_unwatched(connection: Any) -> None:
-    statement_hooks.note_unwatched(statement_hooks.without_orm("psycopg2"), _is_standby(connection))
+def _note_unwatched(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    if statement_hooks.is_tracked():
+        sql = sent_text(method, args, kwargs, functools.partial(_statement_text, cursor))
+        description = statement_hooks.without_orm("psycopg2")
+        statement_hooks.note_unwatched(description, _is_standby(cursor.connection), sql)
 
 
 def _wrap_sending(name: str) -> Any:
@@ -82,7 +90,7 @@ def _wrap_sending(name: str) -> Any:
         if (watched := find_watched(self.connection)) is not None:
             return watched.send(self, name, method, (self, *args), kwargs)
         if process_loads:
-            _note_unwatched(self.connection)
+            _note_unwatched(self, name, args, kwargs)
         return method(self, *args, **kwargs)
 
     return send

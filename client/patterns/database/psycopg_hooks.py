@@ -147,9 +147,11 @@ def _is_standby(connection: Any) -> bool:
 
 
 @contained
-def _note_unwatched(connection: Any) -> None:
-    description = "a psycopg connection that was not passed to `db.watch`"
-    statement_hooks.note_unwatched(description, _is_standby(connection))
+def _note_unwatched(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    if statement_hooks.is_tracked():
+        description = "a psycopg connection that was not passed to `db.watch`"
+        sql = _describe(cursor, args, kwargs).sql
+        statement_hooks.note_unwatched(description, _is_standby(cursor.connection), sql)
 
 
 def _describe(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Statement:
@@ -184,7 +186,7 @@ def _statement(cursor: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> An
     """Return the blocking or async context manager that records a statement."""
     if (watched := getattr(connection := cursor.connection, _ATTRIBUTE, None)) is None:
         if process_loads:
-            _note_unwatched(connection)
+            _note_unwatched(cursor, args, kwargs)
         return _UNWATCHED
     actions = around(watched, functools.partial(_describe, cursor, args, kwargs))
     if isinstance(cursor, AsyncCursor):

@@ -63,7 +63,7 @@ def _note(driver: str, connection: object, sql: object, is_standby: bool) -> _No
     if isinstance(sql, str) and _ENDS_TRANSACTION(sql):
         return None if watched is None else (watched, Effects())
     if process_loads and find_references(sql) is not None:
-        statement_hooks.note_unwatched(statement_hooks.without_orm(driver), is_standby)
+        statement_hooks.note_unwatched(statement_hooks.without_orm(driver), is_standby, sql)
     # A handler of a pool's events can select a tenant's schema, and SQLAlchemy an isolation level.
     # The checks that follow a read cannot be sent here, so it counts as one on an unwatched connection.
     return None if watched is None else (watched, classify(sql)._replace(reads=False))

@@ -33,6 +33,7 @@ class References(NamedTuple):
         words: All identifiers.
         has_outer_or: Whether OR occurs outside all parentheses.
         doubt: Why the text alone shows that the result cannot be cached, or "".
+        has_several_statements: Whether the text has more than one statement.
     """
 
     relations: frozenset[Name] = frozenset()
@@ -42,6 +43,7 @@ class References(NamedTuple):
     words: frozenset[str] = frozenset()
     has_outer_or: bool = False
     doubt: str = ""
+    has_several_statements: bool = False
 
 
 _LETTER: Final = r"A-Za-z_\x80-\U0010ffff"
@@ -64,6 +66,8 @@ _QUERIES: Final = frozenset({"select", "with", "values", "table", "("})
 _CONTROL: Final = frozenset(
     {"begin", "start", "commit", "end", "rollback", "abort", "savepoint", "release", "set", "reset", "close"}
 )
+_READING_WORDS: Final = frozenset({"select", "returning", "stdout", "call"})
+"""The words by which a statement other than a query can read rows for its sender."""
 _WRITES: Final = frozenset({"insert", "update", "delete", "merge", "into"})
 _SESSION_WORDS: Final = """
     current_date current_time current_timestamp localtime localtimestamp current_user current_role
@@ -115,6 +119,11 @@ def find_references(sql: object) -> References | None:
     return _find_memoized(sql) if len(sql) <= MEMOIZED_LENGTH_MAX else _find(sql)
 
 
+def find_in_body(source: str) -> References:
+    """Return the references in the source of an SQL or PL/pgSQL function."""
+    return _find_in_query(_tokens(source))
+
+
 def is_self_contained(condition: str) -> bool:
     """Return whether the text of a condition cannot change the meaning of an AND before or after it."""
     depth = 0
@@ -132,26 +141,35 @@ def is_self_contained(condition: str) -> bool:
 
 
 def _find(sql: str) -> References | None:
-    if has_ambiguous_string(sql):
-        return References(
-            doubt="the meaning of its query depends on standard_conforming_strings; "
-            "write a string that has a backslash as E'...'"
-        )
-    tokens = [_token(match) for match in _FIND_TOKENS(sql) if match.lastgroup]
+    tokens = _tokens(sql)
     pairs = zip([_SEMICOLON, *tokens], tokens, strict=False)
     starts = [token.text for before, token in pairs if before == _SEMICOLON != token]
-    if _CONTROL.issuperset(starts):
+    if has_ambiguous_string(sql):
+        doubt = (
+            "the meaning of its query depends on standard_conforming_strings; "
+            "write a string that has a backslash as E'...'"
+        )
+    elif _CONTROL.issuperset(starts):
         return None
-    if "\ufffd" in sql or any(token.kind == "unreadable" for token in tokens):
-        return References(doubt="its loader has run a statement with a nested comment or an unreadable name")
-    if len(starts) > 1:
-        return References(doubt="its loader has sent several statements at once")
-    if starts[0] not in _QUERIES:
-        return References(doubt=f"its loader has run {starts[0].upper()[:20]}, which is not a query")
-    return _find_in_query(tokens)
+    elif "\ufffd" in sql or any(token.kind == "unreadable" for token in tokens):
+        doubt = "its loader has run a statement with a nested comment or an unreadable name"
+    elif len(starts) > 1:
+        doubt = "its loader has sent several statements at once"
+    elif starts[0] not in _QUERIES:
+        doubt = f"its loader has run {starts[0].upper()[:20]}, which is not a query"
+    else:
+        return _find_in_query(tokens)
+    if _QUERIES.isdisjoint(starts) and _READING_WORDS.isdisjoint(token.text for token in tokens):
+        return References(doubt=doubt)
+    # Declared rows are compared with these names.
+    return _find_in_query(tokens)._replace(doubt=doubt, has_several_statements=len(starts) > 1)
 
 
 _find_memoized: Final = functools.lru_cache(MEMOIZED_STATEMENTS_MAX)(_find)
+
+
+def _tokens(sql: str) -> list[_Token]:
+    return [_token(match) for match in _FIND_TOKENS(sql) if match.lastgroup]
 
 
 def _token(match: re.Match[str]) -> _Token:

@@ -12,10 +12,12 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.patterns.database.references import RELATIVE_TIMES, Name, References
+from pycluster.client.patterns.database.references import RELATIVE_TIMES, Name, References, find_in_body
 
 type Queries[R] = Generator[str, Any, R]
 """Yields SQL queries, and receives the single value of each."""
+type _Body = tuple[str, tuple[str, ...]]
+"""The source of a user-defined function, and the search path that it runs with."""
 
 LEVELS_MAX: Final = 16
 """The maximum depth of nested views, policies and partitions."""
@@ -74,6 +76,12 @@ SELECT json_build_object(
         SELECT json_build_object(
             'oid', c.oid::int8, 'schema', nspname, 'name', relname, 'kind', relkind,
             'parents', ARRAY(SELECT inhparent::int8 FROM pg_inherits WHERE inhrelid = c.oid ORDER BY 1),
+            'is_repeated', EXISTS (
+                SELECT FROM pg_class other
+                WHERE other.relname = c.relname AND other.oid <> c.oid AND other.oid >= {_FIRST_USER_OID}
+                    AND other.relkind IN ('r', 'p', 'v', 'm', 'f') AND other.relpersistence <> 't'
+                    AND (other.relkind NOT IN ('r', 'p') OR c.relkind NOT IN ('r', 'p')
+                        OR EXISTS (SELECT FROM pg_inherits WHERE inhrelid IN (c.oid, other.oid)))),
             'has_row_security', relrowsecurity,
             'has_role_policy', relrowsecurity AND EXISTS (
                 SELECT FROM pg_policy
@@ -90,6 +98,8 @@ SELECT json_build_object(
             'is_native', p.oid < {_FIRST_USER_OID} OR prokind = 'a' OR EXISTS (
                 SELECT FROM pg_depend
                 WHERE classid = 'pg_proc'::regclass AND objid = p.oid AND deptype = 'e'),
+            'source', (SELECT prosrc FROM pg_language WHERE oid = prolang AND lanname IN ('sql', 'plpgsql')),
+            'definition', concat(prosqlbody), 'settings', proconfig,
             'parts', (
                 SELECT ARRAY[aggtransfn::oid::int8, aggfinalfn::oid::int8] FROM pg_aggregate
                 WHERE aggfnoid = p.oid AND p.oid >= {_FIRST_USER_OID}))
@@ -109,7 +119,7 @@ _SETTING_DEPENDENT_NAMES: Final = """
 _SETTING_DEPENDENT: Final = frozenset(_SETTING_DEPENDENT_NAMES.split())
 """Functions that are not immutable, but depend only on their arguments and settings like ``TimeZone``."""
 
-# A view or a policy is stored as the text of its parse tree, in which all names are resolved.
+# A view, a policy or a BEGIN ATOMIC body is stored as a parse tree, in which all names are resolved.
 _FIND_RELATIONS: Final = re.compile(r":relid (\d+)").findall
 _FIND_FUNCTIONS: Final = re.compile(r":(?:funcid|aggfnoid|winfnoid|tsmhandler) (\d+)").findall
 _FIND_OPERATOR_FUNCTIONS: Final = re.compile(r":opfuncid (\d+)").findall
@@ -127,13 +137,27 @@ class Table:
         reference: Its name without the schema, if the query reads it once and has no other relation of
             that name. Otherwise None.
         is_secured_child: Whether ``names`` omits its ancestors, because it has its own row security.
-        is_unqualified: Whether the search path has chosen its schema, also by way of a view in that schema.
     """
 
     names: tuple[str, ...]
     reference: str | None
     is_secured_child: bool = False
-    is_unqualified: bool = False
+
+
+@attrs.frozen(order=True)
+class NamedRelation:
+    """A relation of any kind that a query names.
+
+    Attributes:
+        name: Its full name.
+        is_unqualified: Whether the search path has chosen its schema.
+        is_repeated: Whether another schema has a relation with its name, and one of the two is not a table or
+            has a parent. The subscription lists only tables, so it cannot show that.
+    """
+
+    name: str
+    is_unqualified: bool
+    is_repeated: bool
 
 
 @attrs.frozen
@@ -141,14 +165,16 @@ class Reads:
     """The relations that a query reads.
 
     Attributes:
-        tables: The tables, including those that its views and row security policies read.
+        tables: The tables, including those that its views, row security policies and functions read.
         indirection: Describes a name whose meaning can change without DDL on those tables, or is "".
         doubt: Why the result can change without a write to those tables, or "".
+        named: The relations in the text of the query and of its functions.
     """
 
     tables: tuple[Table, ...] = ()
     indirection: str = ""
     doubt: str = ""
+    named: tuple[NamedRelation, ...] = ()
 
 
 @attrs.frozen(kw_only=True)
@@ -158,6 +184,7 @@ class _Relation:
     name: str
     kind: str
     parents: list[int]
+    is_repeated: bool
     has_row_security: bool
     has_role_policy: bool
     definition: str
@@ -169,6 +196,15 @@ class _Relation:
 
 def find_reads(references: References, path: Sequence[str]) -> Queries[Reads]:
     """Look up the references of a query on a connection with this search path."""
+    bodies: list[_Body] = []
+    reads = yield from _walk(references, path, bodies)
+    for source, own_path in bodies:  # each walk appends the functions that it is the first to find
+        inner = yield from _walk(find_in_body(source), own_path, bodies)
+        reads = attrs.evolve(reads, tables=reads.tables + inner.tables, named=reads.named + inner.named)
+    return reads
+
+
+def _walk(references: References, path: Sequence[str], bodies: list[_Body]) -> Queries[Reads]:
     names = references.relations | references.functions
     wanted: dict[str, list[Any]] = {
         "schemas": sorted({*path, *(schema for schema, _ in names)}),
@@ -182,6 +218,7 @@ def find_reads(references: References, path: Sequence[str]) -> Queries[Reads]:
         found = json.loads((yield _CATALOG_SQL % json.dumps(wanted).encode().hex()))
         walk.add(found, is_first=not level)
         if not (wanted := walk.take_wanted()):
+            bodies += sorted(walk.bodies.difference(bodies))
             return walk.result()
     return Reads(doubt=f"its query has more than {LEVELS_MAX} levels of views or partitions")
 
@@ -191,6 +228,15 @@ def _casts_relative_time(definition: str) -> bool:
     # A constant is a list of signed bytes, of which the first four are a text's length.
     texts = (bytes(int(byte) % 256 for byte in one.split()[4:]) for one in _FIND_CONSTANTS(definition))
     return "{COERCEVIAIO" in definition and any(RELATIVE_TIMES(one.decode("latin-1")) for one in texts)
+
+
+def _function_path(settings: Iterable[str], path: Sequence[str]) -> tuple[str, ...]:
+    """Return the search path of a function with these ``SET`` clauses, given that of its caller."""
+    for setting in settings:
+        name, _, value = setting.partition("=")
+        if name == "search_path":
+            return ("pg_catalog", *(schema.strip(' "') for schema in value.split(",")))
+    return tuple(path)
 
 
 class _Walk:
@@ -206,6 +252,7 @@ class _Walk:
         self._requested_functions: set[int] = {0}
         self._doubts: set[str] = set()
         self._indirections: set[str] = set()
+        self.bodies: set[_Body] = set()
 
     def add(self, found: Mapping[str, Any], *, is_first: bool) -> None:
         """Add the result of a catalog query."""
@@ -214,6 +261,9 @@ class _Walk:
             self._functions.update(function["parts"] or ())
             if not function["is_native"]:
                 self._doubts.add(f"its query may call the user-defined function {function['name']}()")
+                self._add_definition(function["definition"])
+                if source := function["source"]:
+                    self.bodies.add((source, _function_path(function["settings"] or (), self._path)))
             elif not function["is_immutable"] and function["name"] not in _SETTING_DEPENDENT:
                 self._doubts.add(f"its query calls {function['name']}(), which is not immutable")
         if is_first:
@@ -237,8 +287,11 @@ class _Walk:
         """Return the result, once nothing more is wanted."""
         tables, direct = [], [name for names in self._direct.values() for name in names]
         counts = collections.Counter(name for _, name in [*direct, *self._references.repeated & {*direct}])
-        unqualified = {oid for oid, names in self._direct.items() if not all(schema for schema, _ in names)}
-        searched = {self._relations[oid].schema for oid in unqualified}
+        named = sorted(
+            NamedRelation(self._relations[oid].full_name, not schema, self._relations[oid].is_repeated)
+            for oid, written in self._direct.items()
+            for schema, _ in written
+        )
         for oid in sorted({*self._direct, *self._indirect}):
             if (relation := self._relations.get(oid)) is None:
                 self._doubts.add("a table was dropped during the load")
@@ -248,11 +301,9 @@ class _Walk:
                 lineage = [relation] if relation.has_row_security else self._lineage(relation)
                 names = tuple(one.full_name for one in lineage)
                 is_secured_child = relation.has_row_security and bool(relation.parents)
-                is_unqualified = oid in unqualified or (oid in self._indirect and relation.schema in searched)
-                tables.append(
-                    Table(names, relation.name if is_single else None, is_secured_child, is_unqualified)
-                )
-        return Reads(tuple(tables), min(self._indirections, default=""), min(self._doubts, default=""))
+                tables.append(Table(names, relation.name if is_single else None, is_secured_child))
+        indirection, doubt = min(self._indirections, default=""), min(self._doubts, default="")
+        return Reads(tuple(tables), indirection, doubt, tuple(named))
 
     def _resolve_names(self) -> None:
         by_name = {(one.schema, one.name): one for one in self._relations.values()}
@@ -281,6 +332,10 @@ class _Walk:
             self._doubts.add(f"a row security policy of {name} depends on the role")
         if "{SQLVALUEFUNCTION" in definition or _casts_relative_time(definition):
             self._doubts.add(f"a view or policy of {name} depends on the current time or user")
+        return self._add_definition(definition)
+
+    def _add_definition(self, definition: str) -> set[int]:
+        """Add the functions and relations in a parse tree. Return the new relations."""
         self._functions.update(map(int, _FIND_FUNCTIONS(definition)))
         self._functions.update(
             oid for oid in map(int, _FIND_OPERATOR_FUNCTIONS(definition)) if oid >= _FIRST_USER_OID

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterat
 from typing import Any, NamedTuple
 
 from pycluster.client.patterns.database import thread_hooks
+from pycluster.client.patterns.database.references import find_references
 from pycluster.client.patterns.database.statement_tags import UncacheableError
 from pycluster.client.patterns.database.statement_tracking import (
     Actions,
@@ -17,7 +18,8 @@ from pycluster.client.patterns.database.statement_tracking import (
 from pycluster.client.patterns.database.statements import UNKNOWN, Effects, classify
 from pycluster.client.patterns.database.transactions import contained
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
-from pycluster.client.patterns.freshness.loads import process_loads, running_loads
+from pycluster.client.patterns.freshness.coverage import check_declared_names
+from pycluster.client.patterns.freshness.loads import enclosing_loads, process_loads, running_loads
 from pycluster.client.patterns.freshness.recording import discard_recordings, reject_recordings
 
 
@@ -92,12 +94,17 @@ def is_tracked() -> bool:
 
 
 @contained
-def note_unwatched(connection: str, is_standby: bool = False) -> None:
-    """Record that the caller uses a connection whose statements cannot be tracked."""
+def note_unwatched(connection: str, is_standby: bool = False, sql: object = None) -> None:
+    """Record that the caller uses a connection whose statements cannot be tracked, and check ``sql``."""
     if is_tracked():
         reject_recordings(f"its loader has used {connection}")
         for load in running_loads.get():
             load.has_unknown_standby |= is_standby
+        declaring = [load for load in enclosing_loads() if load.declared]
+        if declaring and (references := find_references(sql)) is not None:
+            for load in declaring:
+                for tracker in load.trackers:
+                    check_declared_names(load, tracker, references.relations)
 
 
 def without_orm(driver: str) -> str:

@@ -6,7 +6,6 @@ deletes have the versions that they had before the lookup. Those tags are read t
 
 import collections
 import contextlib
-import datetime
 import json
 import time
 from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
@@ -16,6 +15,7 @@ import attrs
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.database import equalities
+from pycluster.client.patterns.database.current_time import reject_current_time
 from pycluster.client.patterns.database.references import RELATIVE_TIMES, References, find_references
 from pycluster.client.patterns.database.relations import Queries, Reads, find_reads
 from pycluster.client.patterns.database.statement_tags import (
@@ -24,9 +24,10 @@ from pycluster.client.patterns.database.statement_tags import (
     ddl_keys,
     dependency_keys,
     followed_tables,
+    with_tenant_tags,
 )
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
-from pycluster.client.patterns.freshness.coverage import check_declared, check_tenant
+from pycluster.client.patterns.freshness.coverage import check_declared, check_declared_names, check_tenant
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
@@ -45,7 +46,7 @@ from pycluster.client.patterns.steps.runners import LoopUnavailableError, Runner
 from pycluster.client.patterns.steps.steps import Steps
 
 SHAPES_MAX: Final = 1_024
-UNCONFIRMED_SHAPE_TTL_NS: Final = 60_000_000_000
+SHAPE_TTL_NS: Final = 60_000_000_000
 # Connections with the same role and setting gain the same schemas, so one can confirm a shape for all.
 _PATH_SQL: Final = """
 SELECT pg_catalog.to_json(pg_catalog.concat(current_user, ' ', pg_catalog.current_setting('search_path'))
@@ -74,12 +75,12 @@ class _Shape:
     Attributes:
         reads: The result of the lookup.
         ddl_versions: The versions of the tables' DDL tags from before a lookup that confirmed it, or None.
-        expires_ns: When to repeat the lookup, unless ``ddl_versions`` shows that it is current.
+        expires_ns: When to repeat the lookup. No DDL tag shows that another schema has gained the same name.
     """
 
     reads: Reads
     ddl_versions: Versions | None = None
-    expires_ns: int = attrs.field(factory=lambda: time.monotonic_ns() + UNCONFIRMED_SHAPE_TTL_NS)
+    expires_ns: int = attrs.field(factory=lambda: time.monotonic_ns() + SHAPE_TTL_NS)
 
 
 _shapes: dict[Hashable, _Shape] = {}
@@ -93,6 +94,7 @@ def track(
         return None
     statement, running = _Statement(watched, references), recordings()
     with _rejecting():
+        yield from statement.check_declared(can_query)
         if not can_query:
             raise UncacheableError(
                 "its loader has used a pipeline, a busy connection or a failed transaction"
@@ -101,11 +103,10 @@ def track(
             raise UncacheableError(
                 "its loader has used a transaction that is not READ COMMITTED, or that may have written"
             )
-        yield from statement.check_declared()
         if running:
             conditions, values = equalities.take(sql, parameters), _flatten(parameters)
             _check(watched, running, references.doubt or _parameter_doubt(values, conditions.texts))
-            _reject_current_time(running, values)
+            reject_current_time(running, sql, values)
             if running := recordings():
                 return (yield from statement.record(running, conditions.selections))
     return None
@@ -180,27 +181,16 @@ def _parameter_doubt(values: Sequence[object], texts: Sequence[object]) -> str:
     return ""
 
 
-def _reject_current_time(running: Sequence[Recording], values: Sequence[object]) -> None:
-    """Reject each load that has started before one of the times, which therefore is not its argument."""
-    if not (times := [one for one in values if isinstance(one, datetime.datetime)]):
-        return
-    now, now_ns = datetime.datetime.now(datetime.UTC), time.monotonic_ns()
-    naive = now.replace(tzinfo=None), now.astimezone().replace(tzinfo=None)
-    ages = [clock - one for one in times for clock in (naive if one.utcoffset() is None else (now,))]
-    for load in running:
-        elapsed = datetime.timedelta(microseconds=(now_ns - load.started_ns) // 1_000)
-        if any(datetime.timedelta() <= age <= elapsed for age in ages):
-            load.reject(
-                "it passes the current time to a query, so it can change without a commit; pass a rounded "
-                "time as an argument, or declare its rows with `db.rows` and use a short TTL"
-            )
-
-
-def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> None:
-    for table in reads.tables:
-        for name in table.names:
-            if table.is_unqualified or name.partition(".")[0] in load.translated_schemas:
-                check_tenant(load, tracker, [name])
+def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> list[str]:
+    """Check the relations whose schema the session has chosen. Return those that need a tenant tag."""
+    chosen = [
+        one
+        for one in reads.named
+        if one.is_unqualified or one.name.partition(".")[0] in load.translated_schemas
+    ]
+    for one in chosen:
+        check_tenant(load, tracker, [one.name], is_repeated=one.is_repeated)
+    return [one.name for one in chosen if one.is_repeated]
 
 
 def _is_connected_to(watched: WatchedConnection, subscription: Subscription | None) -> bool:
@@ -218,20 +208,28 @@ class _Statement:
         self._watched, self._references = watched, references
         self._path: tuple[str, ...] = ()
 
-    def check_declared(self) -> Actions[None]:
-        """Compare the query's tables with the declared rows and the key of each enclosing load."""
+    def check_declared(self, can_query: bool) -> Actions[None]:
+        """Compare the statement's tables with the declared rows and the key of each enclosing load."""
         loads = [load for load in enclosing_loads() if load.declared and not load.problem]
-        if not loads or not self._references.relations:
+        if not loads or not (self._references.relations or self._references.operators):
             return
-        shape = yield from self._shape((yield from self._shape_key(b"")))
+        reads = None
+        # A lookup would take the snapshot before a leading SET TRANSACTION.
+        if can_query and not self._references.has_several_statements:
+            with _rejecting():
+                reads = (yield from self._shape((yield from self._shape_key(b"")))).reads
         for load in loads:
             tracker = next(
                 (one for one in load.trackers if _is_connected_to(self._watched, one.subscription)), None
             )
-            for table in shape.reads.tables:
+            for table in () if reads is None else reads.tables:
                 check_declared(load, None if tracker is None else tracker.subscription, table.names)
-            if tracker is not None:
-                _check_tenants(load, tracker, shape.reads)
+            if tracker is None:
+                continue
+            if reads is None:
+                check_declared_names(load, tracker, self._references.relations)
+            else:
+                _check_tenants(load, tracker, reads)
 
     def record(
         self, running: Sequence[Recording], found: Sequence[Selection]
@@ -246,9 +244,9 @@ class _Statement:
         def resolve() -> Actions[tuple[_Shape, Followed, Keys]]:
             shape = yield from self._shape(key)
             tables = followed_tables(shape.reads, subscription)
-            for one in running:
-                _check_tenants(one, one.tracker, shape.reads)
-            return shape, tables, dependency_keys(last.tracker, subscription, tables, found)
+            tenants = {name for one in running for name in _check_tenants(one, one.tracker, shape.reads)}
+            keys = dependency_keys(last.tracker, subscription, tables, found)
+            return shape, tables, with_tenant_tags(subscription, keys, tenants)
 
         shape, tables, keys = yield from resolve()
         if shape.ddl_versions is not None:
@@ -294,7 +292,7 @@ class _Statement:
 
     def _shape(self, key: Hashable) -> Actions[_Shape]:
         shape = _shapes.get(key)
-        if shape is None or (not shape.ddl_versions and time.monotonic_ns() >= shape.expires_ns):
+        if shape is None or time.monotonic_ns() >= shape.expires_ns:
             shape = _Shape((yield from self._look_up()))
             for oldest in list(_shapes)[: max(0, len(_shapes) + 1 - SHAPES_MAX)]:
                 _shapes.pop(oldest, None)

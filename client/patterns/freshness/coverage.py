@@ -1,11 +1,18 @@
 """Rejects a load that reads a table which its declared rows omit, or which its key does not identify."""
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
 
 from pycluster.client.patterns.freshness.loads import Load
 from pycluster.client.patterns.freshness.subscription import DEFINITIONS, Subscription
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
+
+TENANT_TAG_SUFFIX: Final = b":tenant"
+"""Follows the full name of a tenant's view or partition in a tag that no follower deletes.
+
+The tags of shared tables do not show whose rows a value has, so an enclosing load checks its key by this one.
+"""
 
 
 def check_declared(load: Load, subscription: Subscription | None, names: Sequence[str]) -> None:
@@ -17,7 +24,7 @@ def check_declared(load: Load, subscription: Subscription | None, names: Sequenc
     if not declared.isdisjoint(name for full in names for name in (full, full.partition(".")[2])):
         return
     if subscription is not None and not subscription.tables_by_name.keys().isdisjoint(names):
-        load.reject(f"it reads {names[0]}, which its `depends` omits; add the table, or use `depends=db`")
+        _reject_omitted(load, names[0])
     else:
         load.declared[0].tracker.warn_once(
             f"{load.name} reads {names[0]}, which its `depends` omits and which is not followed, so its "
@@ -25,18 +32,37 @@ def check_declared(load: Load, subscription: Subscription | None, names: Sequenc
         )
 
 
-def check_tenant(load: Load, tracker: FreshnessTracker, candidates: Collection[str]) -> None:
-    """Reject a load whose session has chosen a table's schema, unless the key shows that choice.
+def check_declared_names(load: Load, tracker: FreshnessTracker, names: Iterable[tuple[str, str]]) -> None:
+    """Like :func:`check_declared`, for the qualifiers and names in a statement that cannot be looked up."""
+    if (subscription := tracker.subscription) is None:
+        return
+    declared = {one.selection.table for one in load.declared}
+    for schema, name in sorted(names):
+        if schema:
+            if (full_name := f"{schema}.{name}") in subscription.tables_by_name:
+                check_declared(load, subscription, [full_name])
+        elif matches := {one for one in declared if name in (one, one.partition(".")[2])}:
+            check_tenant(load, tracker, matches - {name})
+        elif name in subscription.tables_by_name or name in subscription.ambiguous_names:
+            _reject_omitted(load, name)
+
+
+def check_tenant(
+    load: Load, tracker: FreshnessTracker, candidates: Collection[str], *, is_repeated: bool = False
+) -> None:
+    """Reject a load whose session has chosen a relation's schema, unless the key shows that choice.
 
     A hit runs no query, so a caller with another ``search_path`` would get this schema's rows.
-    ``candidates`` has the full names of the tables that the load may have meant by one name.
+    ``candidates`` has the full names of the relations that the load may have meant by one name.
+    The name counts if several followed tables have it, or if the catalog has shown that it ``is_repeated``.
     """
     if not candidates or (subscription := tracker.subscription) is None or tracker.keys_identify_tenant:
         return
     name = (table := min(candidates)).partition(".")[2]
-    if name in subscription.repeated_names and not any(_has_schema(load.key, one) for one in candidates):
+    is_repeated = is_repeated or name in subscription.repeated_names
+    if is_repeated and not any(_has_schema(load.key, one) for one in candidates):
         load.reject(
-            f"it reads {table}, and another followed schema also has a table {name}; put the schema's name "
+            f"it reads {table}, and another schema also has a table or view {name}; put the schema's name "
             "into the key, or pass `keys_identify_tenant=True` to `Database` if keys identify the tenant "
             "in another way"
         )
@@ -46,12 +72,20 @@ def check_inner_value(load: Load, tracker: FreshnessTracker, key: str, tags: Seq
     """Check the tables of a value that a load has got from the cache, given the value's key and tags."""
     if (subscription := tracker.subscription) is None:
         return
+    for tag in tags:
+        relation, separator, rest = tag.partition(b":")
+        if separator + rest == TENANT_TAG_SUFFIX:
+            check_tenant(load, tracker, [relation.decode(errors="replace")], is_repeated=True)
     names = {tag.partition(b":")[0].decode(errors="replace") for tag in tags} - {DEFINITIONS}
     for table in sorted(names & subscription.tables_by_name.keys()):
         if load.declared:
             check_declared(load, subscription, [table])
         if _has_schema(key, table):
             check_tenant(load, tracker, [table])
+
+
+def _reject_omitted(load: Load, table: str) -> None:
+    load.reject(f"it reads {table}, which its `depends` omits; add the table, or use `depends=db`")
 
 
 def _has_schema(key: str, table: str) -> bool:

@@ -1,0 +1,78 @@
+"""The key must identify the tenant of a name that is a view or a partition in some schema."""
+
+import pytest
+from support.cached_reads import MAX_LAG_S, CountedReads
+
+from pycluster.client.patterns import Database
+
+TENANTS_SQL = """
+CREATE SCHEMA acme; CREATE SCHEMA beta;
+CREATE TABLE shared (name text PRIMARY KEY); INSERT INTO shared VALUES ('acme'), ('beta');
+CREATE VIEW acme.own AS SELECT * FROM shared WHERE name = 'acme';
+CREATE VIEW beta.own AS SELECT * FROM shared WHERE name = 'beta';
+CREATE VIEW acme.single AS TABLE acme.own;
+CREATE TABLE root (name text PRIMARY KEY) PARTITION BY LIST (name);
+CREATE TABLE acme.part PARTITION OF root FOR VALUES IN ('acme');
+CREATE TABLE beta.part PARTITION OF root FOR VALUES IN ('beta');
+INSERT INTO root TABLE shared;
+CREATE TABLE tenant.mixed (name text PRIMARY KEY); INSERT INTO tenant.mixed VALUES ('tenant');
+CREATE VIEW acme.mixed AS TABLE acme.own;
+"""
+CASES = [("own", "acme", "beta"), ("part", "acme", "beta"), ("mixed", "acme", "tenant")]
+
+
+@pytest.fixture(scope="module")
+def db(module_shop):
+    module_shop.write(TENANTS_SQL)
+    name = module_shop.database.name
+    return Database(module_shop.cache, name, max_lag=MAX_LAG_S)
+
+
+@pytest.fixture
+def cached(shop, db):
+    """Returns a function that caches a query for a relation, with the schema as its argument."""
+    with shop.connect() as connection:
+
+        def create(relation, key, depends=db):
+            reads = CountedReads()
+
+            @shop.cache.cached(600, key=f"{next(shop.numbers)}:{key}", depends=depends)
+            def name(schema):
+                connection.execute(f"SET search_path = {schema}")
+                return reads.loaded(shop.rows(f"TABLE {relation}", connection)[0][0])
+
+            reads.function = name
+            return reads
+
+        yield create
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+@pytest.mark.parametrize(("relation", "first", "second"), CASES)
+def test_result_is_cached_only_if_its_key_has_the_schema(db, cached, relation, first, second, is_automatic):
+    tables = ("public.shared", "public.root", "tenant.mixed")
+    depends = db if is_automatic else [db.rows(table) for table in tables]
+    named, unnamed = cached(relation, "{schema}", depends), cached(relation, "any", depends)
+    for schema in (first, second):
+        named.warm(schema)
+    schemas = [first, second] * 3
+    assert [unnamed.function(schema) for schema in schemas] == schemas
+
+
+@pytest.mark.parametrize(("relation", "first", "second"), CASES)
+def test_outer_key_needs_the_schema_of_an_inner_hit(shop, db, cached, relation, first, second):
+    inner, named = cached(relation, "{schema}"), CountedReads()
+    named.function = shop.cache.cached(600, key=f"{relation}:{{schema}}", depends=db)(
+        lambda schema: named.loaded(inner.function(schema))
+    )
+    unnamed = shop.cache.cached(600, key=relation, depends=db)(lambda schema: named.function(schema))
+    for schema in (first, second):
+        inner.warm(schema)
+        named.warm(schema)
+    schemas = [first, second] * 3
+    assert [unnamed(schema) for schema in schemas] == schemas
+
+
+@pytest.mark.parametrize("relation", ["single", "acme.own"])
+def test_unique_or_qualified_name_needs_no_schema_in_the_key(cached, relation):
+    cached(relation, "any").warm("acme")
