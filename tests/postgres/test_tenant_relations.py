@@ -47,12 +47,13 @@ def cached(shop, db):
         yield create
 
 
-@pytest.mark.parametrize("is_automatic", [True, False])
+def declared_rows(db):
+    return [db.rows(table) for table in ("public.shared", "public.root", "tenant.mixed")]
+
+
 @pytest.mark.parametrize(("relation", "first", "second"), CASES)
-def test_result_is_cached_only_if_its_key_has_the_schema(db, cached, relation, first, second, is_automatic):
-    tables = ("public.shared", "public.root", "tenant.mixed")
-    depends = db if is_automatic else [db.rows(table) for table in tables]
-    named, unnamed = cached(relation, "{schema}", depends), cached(relation, "any", depends)
+def test_result_is_cached_only_if_its_key_has_the_schema(cached, relation, first, second):
+    named, unnamed = cached(relation, "{schema}"), cached(relation, "any")
     for schema in (first, second):
         named.warm(schema)
     schemas = [first, second] * 3
@@ -73,6 +74,35 @@ def test_outer_key_needs_the_schema_of_an_inner_hit(shop, db, cached, relation, 
     assert [unnamed(schema) for schema in schemas] == schemas
 
 
+@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize(("relation", "first", "second"), CASES)
+def test_declared_rows_do_not_hide_the_tenant_from_an_outer_call(
+    shop, db, cached, caplog, relation, first, second, is_nested
+):
+    inner = cached(relation, "{schema}", db if is_nested else declared_rows(db))
+    declared, prefix = inner.function, next(shop.numbers)
+    if is_nested:
+
+        @shop.cache.cached(600, key=f"{prefix}:in:{{schema}}", depends=declared_rows(db))
+        def declared(schema):
+            return inner.function(schema)
+
+        for schema in (first, second):
+            inner.warm(schema)
+    schemas = [first, second] * 3
+    assert [declared(schema) for schema in schemas] == schemas
+    for index, depends in enumerate([db, declared_rows(db)]):
+        outer = shop.cache.cached(600, key=f"{prefix}:{index}", depends=depends)(lambda one: declared(one))
+        assert [outer(schema) for schema in schemas] == schemas
+    assert "declared rows do not record the tenant" in caplog.text
+
+
+def test_declared_rows_are_cached_if_keys_identify_the_tenant(shop, cached):
+    db = Database(shop.cache, shop.database.name, max_lag=MAX_LAG_S, keys_identify_tenant=True)
+    cached("own", "{schema}", declared_rows(db)).warm("acme")
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
 @pytest.mark.parametrize("relation", ["single", "acme.own"])
-def test_unique_or_qualified_name_needs_no_schema_in_the_key(cached, relation):
-    cached(relation, "any").warm("acme")
+def test_unique_or_qualified_name_needs_no_schema_in_the_key(db, cached, relation, is_automatic):
+    cached(relation, "any", db if is_automatic else declared_rows(db)).warm("acme")

@@ -59,6 +59,13 @@ def check_tenant(
     if not candidates or (subscription := tracker.subscription) is None or tracker.keys_identify_tenant:
         return
     name = (table := min(candidates)).partition(".")[2]
+    if is_repeated and load.declared and not _tags_show_tenant(load, subscription, table):
+        load.reject(
+            f"it reads {table}, another schema also has a table or view {name}, and declared rows do not "
+            "record the tenant; use `depends=db`, name the schema in the query, or pass "
+            "`keys_identify_tenant=True` to `Database` if all keys identify the tenant"
+        )
+        return
     is_repeated = is_repeated or name in subscription.repeated_names
     if is_repeated and not any(_has_schema(load.key, one) for one in candidates):
         load.reject(
@@ -82,6 +89,13 @@ def check_inner_value(load: Load, tracker: FreshnessTracker, key: str, tags: Seq
             check_declared(load, subscription, [table])
         if _has_schema(key, table):
             check_tenant(load, tracker, [table])
+
+
+def _tags_show_tenant(load: Load, subscription: Subscription, relation: str) -> bool:
+    """Return whether :func:`check_inner_value` can find a relation's tenant in the tags of declared rows."""
+    name = relation.partition(".")[2]
+    is_declared = any(one.selection.table in (relation, name) for one in load.declared)
+    return is_declared and relation in subscription.tables_by_name and name in subscription.repeated_names
 
 
 def _reject_omitted(load: Load, table: str) -> None:
