@@ -23,7 +23,7 @@ def test_immediate_and_scheduled_tasks_run(url, kind):
 
     huey.execute(huey.dequeue())  # not due yet, so it is moved to the schedule
     assert huey.scheduled_count() == 1
-    due = datetime.datetime.utcnow() + datetime.timedelta(seconds=61)
+    due = datetime.datetime.now(datetime.UTC).replace(tzinfo=None) + datetime.timedelta(seconds=61)
     (task,) = huey.read_schedule(due)
     assert huey.execute(task, due) == 7
     assert later.get() == 7

@@ -11,9 +11,9 @@ from support.extra_packages import install_packages
 
 AGENTS = ("ddtrace", "newrelic", "elasticapm", "sentry_sdk", "opentelemetry")
 REQUIREMENTS = (
-    *("ddtrace==4.16.*", "newrelic==14.1.*", "elastic-apm==6.26.*", "sentry-sdk==3.1.*"),
-    "opentelemetry-sdk==1.45.2",
-    *(f"opentelemetry-instrumentation-{one}==0.66b2" for one in ("psycopg", "psycopg2", "threading")),
+    *("ddtrace==4.18.*", "newrelic==14.5.*", "elastic-apm==6.26.*", "sentry-sdk==3.1.*"),
+    "opentelemetry-sdk==1.46.2",
+    *(f"opentelemetry-instrumentation-{one}==0.67b2" for one in ("psycopg", "psycopg2", "threading")),
 )
 CASES_PATH = str(Path(__file__).with_name("agent_cases.py"))
 SITES = (
