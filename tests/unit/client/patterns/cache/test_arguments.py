@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import attrs
+import numpy
 import pydantic
 import pytest
 from support.key_samples import sample_keys
@@ -43,7 +44,6 @@ def test_main_module_has_the_same_keys_in_a_spawned_process() -> None:
 
 @pytest.mark.parametrize("template", [None, "{value}"])
 def test_array_is_identified_by_its_contents_shape_and_type(template: str | None) -> None:
-    numpy = pytest.importorskip("numpy")
     keys, zeros = CallKeys(lambda value: None, template, ()), numpy.zeros(2_000)
     changed, matrix = zeros.copy(), zeros.reshape(2, -1)
     changed[1_000] = 1
