@@ -95,8 +95,8 @@ def test_summary_replaces_every_generated_table_and_prints_no_speed_goals(tmp_pa
     result = run_publish(tmp_path, path)
     assert result.exit_code == 0
     page = (tmp_path / PAGE).read_text()
-    # `scripts/bench django` generates the tables before this marker.
-    page = page.partition("<!-- end: django-methods -->")[2]
+    # `scripts/bench django` and `scripts/bench cached` generate the tables before this marker.
+    page = page.partition("<!-- end: cached-functions -->")[2]
     assert page.count("Measured on") == page.count("new machine") == len(SUMMARIES) + 2
     assert f"| CPU per GET, one client | 2.00 us |{' 0.50x (0.50 to 0.50) |' * 4}\n" in page
     assert "omitted as noise" not in page
