@@ -17,6 +17,10 @@ def c_fork() -> int:
 
     The interpreter itself can hang in the child if another thread was waiting for the GIL. A child is
     therefore used only if all other threads slept throughout the fork.
+
+    It can also crash if another thread was waiting for any lock, because its table of waiters points into
+    that thread's stack, which the child reuses. Earlier tests leave such threads, so the child clears
+    the table.
     """
     libc = ctypes.PyDLL(None)  # keeps the GIL
     for _ in attempts_until_timeout("the other threads to sleep"):
@@ -28,6 +32,7 @@ def c_fork() -> int:
         pid: int = libc.fork()
         assert pid >= 0
         if pid == 0:
+            ctypes.pythonapi._PyParkingLot_AfterFork()
             libc.kill(os.getpid(), signal.SIGSTOP)
             return 0
         if _cpu_times_ns(threads) == times_ns:
