@@ -2,6 +2,8 @@
 """The names and aliases of the settings by scope and by tag; see `crates/config/src/table/scope.rs`."""
 
 PER_PORT_SETTINGS = (
+    "appendfsync",
+    "appendonly",
     "coordination-memory-max",
     "eviction-protect",
     "item-size-max",

@@ -311,7 +311,8 @@ def _absent_holders(
     data = candidates.reported[best]
     # Files at a known position prove that the shard itself was empty.
     is_empty = is_blank(data) or (data.is_memory_only and not data.keys_count)
-    if not is_empty or best in shard.in_sync_set or persistence.is_cache(data):
+    is_cache = data.evicts_any_key and persistence.has_current_settings(data)
+    if not is_empty or best in shard.in_sync_set or is_cache:
         return set()
     hosts = {each.node_id: each.host_id for each in members}
     holders = {shard.primary_id} | {

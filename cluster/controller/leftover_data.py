@@ -56,9 +56,9 @@ class PersistenceHistory:
                 suspects[each] = not data.has_persistence
         return suspects
 
-    def is_cache(self, data: ReplicationState) -> bool:
-        """Whether a candidate may evict any key under the current settings."""
-        return data.evicts_any_key and (data.settings_version or 0) >= self.settings_version
+    def has_current_settings(self, data: ReplicationState) -> bool:
+        """Whether a candidate has applied the cluster-wide settings, on which its report depends."""
+        return (data.settings_version or 0) >= self.settings_version
 
     def has_only_empty_candidates(self, reported: Mapping[Incarnation, ReplicationState]) -> bool:
         """Whether there are candidates, and none has keys, files or, under the current settings, persistence.
@@ -66,9 +66,7 @@ class PersistenceHistory:
         Outside the in-sync set, a candidate's keys can be arbitrarily old.
         """
         return bool(reported) and all(
-            data.is_memory_only
-            and data.keys_count == 0
-            and (data.settings_version or 0) >= self.settings_version
+            data.is_memory_only and data.keys_count == 0 and self.has_current_settings(data)
             for data in reported.values()
         )
 

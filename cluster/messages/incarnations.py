@@ -114,7 +114,7 @@ class ReplicationState:
             files that it loaded. None for other files, and once it has rejoined its shard.
         obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
             persistence. 0 if none did, and once it has rejoined its shard.
-        evicts_any_key: It has an `allkeys-*` policy.
+        evicts_any_key: It is a cache, by `cluster.shard_kind.is_cache`.
         delays: Its disk and CPU delays. Its bus adds those that only the bus can measure.
     """
 

@@ -20,6 +20,7 @@ from pycluster.cluster.messages.incarnations import (
 )
 from pycluster.cluster.view import ShardId
 from pycluster.node._engine import Engine
+from pycluster.node.persistence_default import is_cache_node
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
@@ -122,8 +123,7 @@ class ShardState:
         is_loading = bool(state.get("is_loading_snapshot"))
         is_syncing, probe = is_loading or state.get("link") == "loading", self.reachability.report
         is_persistent = has_persistence(self._engine)
-        policy = self._engine.config_get("maxmemory-policy")["maxmemory-policy"]
-        evicts_any_key = policy.startswith("allkeys-")
+        evicts_any_key = is_cache_node(self._engine)
         if self._origin.is_foreign:
             # The data is from another shard, so report no replication position.
             return ReplicationState(

@@ -10,6 +10,7 @@ mod notify;
 mod output_limits;
 mod packed;
 mod percentiles;
+mod persistence_default;
 mod replication;
 mod save_points;
 mod table;
@@ -24,6 +25,7 @@ pub use output_limits::OutputLimit;
 pub(crate) use output_limits::OutputLimits;
 pub(crate) use packed::PackedLimits;
 pub(crate) use percentiles::Percentiles;
+pub use persistence_default::PersistenceDefault;
 pub use replication::Consistency;
 pub(crate) use replication::ReplicationSettings;
 pub(crate) use save_points::SavePoints;
@@ -148,6 +150,8 @@ pub struct Config {
     pub stream_idmp_maxsize: i64,
     /// The save points, which trigger automatic snapshots.
     pub save: SavePoints,
+    /// The cluster's default that has determined `save` and `aof.enabled`.
+    pub persistence_default: PersistenceDefault,
     /// The name of the dump file in `dir`.
     pub dbfilename: String,
     /// Whether strings in dumps are compressed.
@@ -284,6 +288,7 @@ impl Default for Config {
             stream_idmp_duration: 100,
             stream_idmp_maxsize: 100,
             save: SavePoints::default(),
+            persistence_default: PersistenceDefault::None,
             dbfilename: "dump.rdb".to_owned(),
             rdb_compression: true,
             rdb_checksum: true,
@@ -376,6 +381,9 @@ impl Config {
             found.push((row, name, value));
         }
         let mut changed = self.clone();
+        if !at_start {
+            changed.yield_persistence_default(&found.iter().map(|(row, ..)| row.name).collect::<Vec<_>>());
+        }
         for (row, name, value) in found {
             row.set(&mut changed, value.as_ref()).map_err(|reason| ConfigError::Invalid { name, reason })?;
         }

@@ -7,7 +7,7 @@ use crate::kinds::parse_keyword;
 const FSYNC_POLICIES: &[&str] = &["everysec", "always", "no"];
 
 pub(super) const TABLE: &[Setting] = &[
-    flag!("appendonly", aof.enabled).tags(&[Tag::BackedUp, Tag::Uniform]),
+    flag!("appendonly", aof.enabled).scope(Scope::Port).tags(&[Tag::BackedUp, Tag::Uniform]),
     row(
         "appenddirname",
         Kind::Custom {
@@ -55,6 +55,7 @@ pub(super) const TABLE: &[Setting] = &[
             },
         },
     )
+    .scope(Scope::Port)
     .tags(&[Tag::BackedUp, Tag::Uniform]),
     flag!("no-appendfsync-on-rewrite", aof.no_fsync_on_rewrite),
     memory!("auto-aof-rewrite-min-size", aof.rewrite_min_bytes, 0, SIZE_MAX),

@@ -1,6 +1,7 @@
 //! Settings of RDB snapshots and the data directory.
 
 use super::{AllowedValues, INT_MAX, Kind, Scope, Setting, Tag, noop_setting, row};
+use crate::PersistenceDefault;
 use crate::kinds::parse_keyword;
 use crate::save_points::SavePoints;
 
@@ -17,6 +18,28 @@ pub(super) const TABLE: &[Setting] = &[
         },
     )
     .tags(&[Tag::BackedUp, Tag::Cumulative, Tag::MultiValue]),
+    row(
+        "persistence-default",
+        Kind::Custom {
+            get: |config| {
+                match config.persistence_default {
+                    PersistenceDefault::None => "none",
+                    PersistenceDefault::Store => "store",
+                    PersistenceDefault::Cache => "cache",
+                }
+                .to_owned()
+            },
+            set: |config, value| {
+                config.persistence_default = match parse_keyword(value, &["none", "store", "cache"])? {
+                    "store" => PersistenceDefault::Store,
+                    "cache" => PersistenceDefault::Cache,
+                    _ => PersistenceDefault::None,
+                };
+                Ok(())
+            },
+        },
+    )
+    .hidden(),
     row(
         "dbfilename",
         Kind::Custom {
