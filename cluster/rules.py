@@ -2,6 +2,8 @@
 
 import attrs
 
+from pycluster.cluster.map.cluster_map import ShardRecord
+
 
 @attrs.frozen(kw_only=True)
 class FailoverRules:
@@ -16,6 +18,7 @@ class FailoverRules:
             orphaned shard.
         accepts_loss: An operator has forced a failover: promote an available node even if others have more
             data.
+        is_replicated: The rules are for a shard in replicated mode.
         zone: The host's availability zone, which the coordinator records in the cluster map.
     """
 
@@ -24,4 +27,19 @@ class FailoverRules:
     node_timeout_ms: int
     min_replicas_kept: int = 1
     accepts_loss: bool = False
+    is_replicated: bool = False
     zone: str = ""
+
+    def for_shard(self, shard: ShardRecord) -> FailoverRules:
+        """Return these rules with the overrides of a shard's mode."""
+        return attrs.evolve(
+            self,
+            ack_replicas=shard.ack_replicas(self.ack_replicas),
+            fsync_always=self.fsync_always if shard.mode.fsync_always is None else shard.mode.fsync_always,
+            is_replicated=shard.is_replicated,
+        )
+
+    @property
+    def confirming_count(self) -> int:
+        """The number of in-sync replicas that have each answered write, unless the set is too small."""
+        return 1 if self.is_replicated else self.ack_replicas

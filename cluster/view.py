@@ -156,6 +156,9 @@ class NodeRecord:
         is_standby: The node is an up-to-date replica that is left out of the in-sync set, because it shares
             the primary's zone.
         maxmemory_bytes: The node's memory limit in the cluster map; 0 for none.
+        remote_in_sync: For a primary, the run ids of its in-sync replicas on other hosts. Unlike
+            `is_in_sync`, they come from the cluster map alone, so missing gossip cannot hide a replica.
+        is_replicated: The node's shard is in replicated mode.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -183,6 +186,8 @@ class NodeRecord:
     zone: str = attrs.field(default="", metadata={LATER: True})
     is_standby: bool = attrs.field(default=False, metadata={LATER: True})
     maxmemory_bytes: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
+    remote_in_sync: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
+    is_replicated: bool = attrs.field(default=False, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not are_normalized(self.slots):

@@ -1,8 +1,8 @@
 """Ranks the nodes of a shard by replication position to choose a new primary.
 
 In eventual mode, a replica is eligible for promotion if it has everything that the primary had one second
-before it failed. In acknowledged mode it needs every acknowledged write, and under `appendfsync always` it
-needs the primary's complete stream.
+before it failed. In the other modes it needs every answered write, and under `appendfsync always` it needs
+the primary's complete stream.
 
 Key counts and write times are compared only if a position is unknown, because a node has no files or an
 earlier release wrote them. Even then, a running in-sync replica or the restarted primary outranks any data at
@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord
+from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, remote_replicas
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.rules import FailoverRules
 
@@ -81,15 +81,15 @@ class Candidates:
     def initial_in_sync_set(self, best: Incarnation, rules: FailoverRules) -> tuple[Incarnation, ...]:
         """Return the initial in-sync set for the case that `best` is promoted."""
         best_state = self.reported[best]
-        # In acknowledged mode, a replica that lacks acknowledged writes must catch up before it joins the
-        # set.
+        # Except in eventual mode, a replica that lacks answered writes must catch up before it joins the set.
         return tuple(
             incarnation
             for incarnation, data in self.reported.items()
             if incarnation != best
             and data.replication_id == best_state.replication_id
             and (
-                data.offset == best_state.offset or (not rules.ack_replicas and incarnation in self.eligible)
+                data.offset == best_state.offset
+                or (not rules.confirming_count and incarnation in self.eligible)
             )
         )
 
@@ -115,6 +115,10 @@ def collect_candidates(
             reported[report.incarnation] = data
     if rules.accepts_loss:
         eligible = frozenset(reported)
+    elif rules.is_replicated:
+        # The members on the primary's host confirm no write, so they are not part of the quorum.
+        confirming = attrs.evolve(shard, in_sync_set=remote_replicas(shard, shard.in_sync_set, members))
+        eligible = incarnations_with_acked_writes(confirming, reported, incarnations, rules)
     elif rules.ack_replicas:
         eligible = incarnations_with_acked_writes(shard, reported, incarnations, rules)
     else:

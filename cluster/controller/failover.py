@@ -234,7 +234,7 @@ class Failover:
             if (
                 has_required_files
                 or incarnations.awaits_first_report(member.host_id)
-                or (rules.ack_replicas and _may_hold_unique_writes(member, in_map, candidates, incarnations))
+                or _may_hold_unique_writes(member, in_map, candidates, incarnations, rules)
             ):
                 yield _AwaitedNode(node_id)
             elif report is not None:
@@ -397,10 +397,16 @@ def _may_hold_unique_writes(
     in_map: Mapping[NodeId, Incarnation],
     candidates: Candidates,
     incarnations: IncarnationTable,
+    rules: FailoverRules,
 ) -> bool:
     """Whether this node may be alive and hold acknowledged writes that no other node has."""
+    if not rules.ack_replicas:
+        return False
     if (incarnation := in_map.get(member.node_id)) is not None:
         return incarnations.may_be_alive(incarnation, member.host_id)
+    if rules.is_replicated:
+        # The shard has continued without this node, and must not depend on it again after a restart.
+        return False
     # If the whole in-sync set is gone, the writes that it had in memory may still be on a former member's
     # disk.
     has_in_sync_report = any(

@@ -45,7 +45,7 @@ def should_defer_kill(
         rules: This host's failover rules.
     """
     shard = cluster_map.shard_of(node_state.node_id)
-    if shard is None or shard.primary is None or rules.fsync_always:
+    if shard is None or shard.primary is None or (rules := rules.for_shard(shard)).fsync_always:
         return False
     if node_state.incarnation == shard.primary:
         is_within_limit = node_state.hung_ms < PRIMARY_KILL_GRACE_TIMEOUTS * rules.node_timeout_ms

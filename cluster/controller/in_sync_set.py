@@ -12,6 +12,9 @@ while other hosts have enough replicas. Acknowledged writes then survive the los
 Likewise, while another zone has a replica, the set has at most `ack_replicas - 1` members in the primary's
 zone. Every write is then confirmed in another zone, and the members outside the primary's zone are a quorum
 for the failover.
+
+Replicated mode chooses the members as acknowledged mode does for one acknowledgement, but its set may become
+empty. Writes wait for the members, so one that has exited or is stopping leaves at once (`set_handshake`).
 """
 
 from collections.abc import Collection, Mapping
@@ -19,6 +22,7 @@ from collections.abc import Collection, Mapping
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
+from pycluster.cluster.controller.set_handshake import next_handshake_step, proposal_of
 from pycluster.cluster.map.changes import ChangeInSyncSet, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import NodeDirective
@@ -41,14 +45,14 @@ class InSyncSetTracker:
         lag_timeout_ms: int,
         now_ms: int,
         leaving: NodeId | None = None,
-    ) -> ChangeInSyncSet | NodeDirective | None:
+    ) -> ChangeInSyncSet | PromotePrimary | NodeDirective | None:
         """Return the next change or directive needed to bring the in-sync set up to date, if any.
 
         Args:
             shard: The shard's entry in the latest cluster map. Its primary must be alive.
             incarnations: The reported state of all incarnations.
             cluster_map: The latest cluster map.
-            ack_replicas: The number of replicas that must acknowledge a write; 0 in eventual mode.
+            ack_replicas: The number of replicas that confirm a write; 0 in eventual mode.
             lag_timeout_ms: How long a replica may lag or be disconnected before it is removed.
             now_ms: The monotonic time.
             leaving: A node to remove from the set as soon as that is safe.
@@ -59,16 +63,20 @@ class InSyncSetTracker:
             self._lagging_since_ms.clear()
             return None
         members = cluster_map.members_by_shard[shard.shard_id]
-        up_to_date = {
-            report.incarnation
-            for report in incarnations.up_to_date_replicas(shard, members)
-            if report.incarnation.node_id != leaving
-        }
-        lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
         hosts = {member.node_id: member.host_id for member in members}
+        up_to_date = {report.incarnation for report in incarnations.up_to_date_replicas(shard, members)}
+        dropped = _departing_remote_replicas(shard, {*up_to_date, *shard.in_sync_set}, hosts, incarnations)
+        if shard.is_replicated:
+            # A member keeps confirming writes while its own bus restarts or reconnects.
+            confirming = primary_state.up_to_date_replicas or ()
+            up_to_date |= {each for each in shard.in_sync_set if each.run_id in confirming}
+            dropped |= {each for each in shard.in_sync_set if incarnations.is_host_down(hosts[each.node_id])}
+        up_to_date = {each for each in up_to_date - dropped if each.node_id != leaving}
+        lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
         if primary_report.is_unresponsive or hosts[shard.primary_id] in incarnations.silent_hosts:
             self._lagging_since_ms.clear()
-        remote = _running_in_other_zones(cluster_map, shard.primary_id, incarnations) if ack_replicas else []
+        awaits_zones = ack_replicas and not shard.is_replicated
+        remote = _running_in_other_zones(cluster_map, shard.primary_id, incarnations) if awaits_zones else []
         awaited = (
             [] if up_to_date.intersection(remote) else [each for each in remote if each.node_id != leaving]
         )
@@ -92,6 +100,11 @@ class InSyncSetTracker:
                 # A member in a lost zone would keep the replicas in the primary's zone out of the set.
                 and not (cluster_map.has_zones and incarnations.is_host_down(hosts[incarnation.node_id]))
             }
+        # In eventual mode only locks wait for the members. The proposal changes nothing for the primary,
+        # whose reply proves that it has outlived them.
+        liveness_probe = proposal_of(shard, shard.in_sync_set, cluster_map)
+        if shard.is_replicated or (not ack_replicas and primary_state.proposal == liveness_probe):
+            retained -= dropped
         eligible = up_to_date | retained
         # After a change of primary, a replica in the same zone may reconnect first. Wait for the other zones
         # as for a lagging member, unless the set already does without them.
@@ -105,7 +118,11 @@ class InSyncSetTracker:
             )
             eligible = _limit_primary_zone(cluster_map, shard.primary_id, preferred, ack_replicas)
         desired = tuple(sorted(_prefer_remote_replicas(eligible, hosts, shard, ack_replicas)))
+        if shard.is_replicated:
+            return next_handshake_step(shard, desired, cluster_map, primary_state)
         if desired == shard.in_sync_set:
+            if not ack_replicas and retained & dropped:
+                return NodeDirective(incarnation=primary_report.incarnation, proposal=liveness_probe)
             return None
         change = ChangeInSyncSet(
             shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=desired
@@ -161,6 +178,21 @@ def is_colocated_standby(cluster_map: ClusterMap, member: MemberRecord) -> bool:
     hosts = {cluster_map.members_by_id[incarnation.node_id].host_id for incarnation in shard.in_sync_set}
     primary_host = cluster_map.members_by_id[shard.primary_id].host_id
     return bool(hosts) and member.host_id == primary_host not in hosts
+
+
+def _departing_remote_replicas(
+    shard: ShardRecord,
+    replicas: Collection[Incarnation],
+    hosts: Mapping[NodeId, HostId],
+    incarnations: IncarnationTable,
+) -> set[Incarnation]:
+    """Return the `replicas` outside the primary's host that have exited or are stopping."""
+    return {
+        each
+        for each in replicas
+        if (host_id := hosts[each.node_id]) != hosts[shard.primary_id]
+        and incarnations.is_departing(each, host_id)
+    }
 
 
 def _in_other_zones(

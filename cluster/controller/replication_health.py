@@ -78,7 +78,8 @@ class ReplicationHealth:
         in_sync = node_state.data.up_to_date_replicas
         for node_id in _stalled_replicas(shard, in_sync, cluster_map, node_states):
             yield shard.primary, node_id
-        if sum(incarnation.run_id in in_sync for incarnation in shard.in_sync_set) < self._ack_replicas:
+        in_sync_count = sum(incarnation.run_id in in_sync for incarnation in shard.in_sync_set)
+        if in_sync_count < shard.ack_replicas(self._ack_replicas):
             yield shard.primary, None
 
 

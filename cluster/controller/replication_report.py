@@ -22,7 +22,8 @@ def shards_unable_to_ack(
     incomplete = [
         (shard, ReplicationFault(stalled=(), blocks_writes=True))
         for shard in cluster_map.shards
-        if (shard.slots or shard.plain_port) and len(_replica_ids(shard, cluster_map)) < ack_replicas
+        if (shard.slots or shard.plain_port)
+        and len(_replica_ids(shard, cluster_map)) < shard.ack_replicas(ack_replicas)
     ]
     return {
         shard.shard_id: (

@@ -61,9 +61,11 @@ class HostReporter:
             return
         self._resend_ms = now_ms + RESEND_INTERVAL_MS
         exited = tuple(incarnation for incarnation in self._in_map if nodes.has_exited(incarnation))
+        incarnations = nodes.reports()
         report = HostReport(
             seq=self._seq,
-            incarnations=nodes.reports(),
+            incarnations=incarnations,
+            knows_shard_modes=all(each.data is None or each.data.mode is not None for each in incarnations),
             exited=exited,
             ack_replicas=self._rules.ack_replicas,
             fsync_always=self._rules.fsync_always,

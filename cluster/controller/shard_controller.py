@@ -8,6 +8,7 @@ from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker, with_zone_limit
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.leftover_data import persistence_history
+from pycluster.cluster.controller.mode_recorder import mode_change
 from pycluster.cluster.controller.partition_failover import PartitionFailover
 from pycluster.cluster.controller.quorum_probe import QuorumProbe
 from pycluster.cluster.controller.replica_move import MOVE_TIMEOUT_MS, ReplicaMove
@@ -19,11 +20,14 @@ from pycluster.cluster.map.primary_change import PrimaryChange
 from pycluster.cluster.map.replacement import nodes_with_lost_data
 from pycluster.cluster.messages.constants import COORDINATOR_CHANGED_ERROR
 from pycluster.cluster.messages.incarnations import NodeDirective
+from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId
 
 RESEND_INTERVAL_MS = 250
 """A directive that has had no effect for this long is sent again."""
+LAG_DETECTION_MS = MAX_REPLICA_LAG_MS + 200
+"""How long after a write a primary reports that a silent replica is no longer up to date."""
 
 
 @attrs.define
@@ -111,7 +115,8 @@ class ShardController:
         probes: tuple[NodeDirective, ...] = ()
         primary = shard.primary
         primary_host = cluster_map.members_by_id[shard.primary_id].host_id
-        rules = incarnations.failover_rules_for_host(primary_host, rules)
+        host_rules = incarnations.failover_rules_for_host(primary_host, rules)
+        rules = host_rules.for_shard(shard)
         if not self.served_version or (primary is not None and incarnations.live_report(primary)):
             self.served_version = cluster_map.version
         if primary is None or not incarnations.may_accept_writes(primary, primary_host):
@@ -130,7 +135,7 @@ class ShardController:
             if self.switchover is None and self.partition.started_at_ms(shard) is None:
                 probes = self.partition.evaluate_probes(shard, members, incarnations, rules, now_ms=now_ms)
             decision = self._reconcile_with_primary(
-                shard, primary, cluster_map, incarnations, rules, quorum, changes, now_ms
+                shard, primary, cluster_map, incarnations, host_rules, quorum, changes, now_ms
             )
         self._record_wait(shard, cluster_map, incarnations, rules, decision, now_ms)
         if (promotion := decision.change) is not None:
@@ -237,6 +242,7 @@ class ShardController:
         """Return the rules for a failover. A pending forced switchover relaxes them; any other switchover
         fails.
         """
+        rules = attrs.evolve(rules, ack_replicas=rules.confirming_count)
         if self.switchover is None:
             return rules
         if self.switchover.is_forced:
@@ -252,13 +258,13 @@ class ShardController:
         primary: Incarnation,
         cluster_map: ClusterMap,
         incarnations: IncarnationTable,
-        rules: FailoverRules,
+        host_rules: FailoverRules,
         quorum: QuorumProbe,
         changes: list[Change],
         now_ms: int,
     ) -> Decision:
         """Advance pending operations and maintain the in-sync set of a shard that has a working primary."""
-        members = cluster_map.members_by_shard[shard.shard_id]
+        members, rules = cluster_map.members_by_shard[shard.shard_id], host_rules.for_shard(shard)
         if self.partition.started_at_ms(shard) is not None:
             self.waits_for = "a failover, as the replicas cannot reach the primary"
             return self.partition.decide(shard, members, incarnations, rules, now_ms=now_ms)
@@ -274,6 +280,9 @@ class ShardController:
             # A switchover or failover was abandoned. Commit the same primary again to release the fenced
             # nodes.
             return Decision(change=PromotePrimary.of(shard, primary, shard.in_sync_set))
+        if (new_mode := mode_change(shard, cluster_map, incarnations, host_rules)) is not None:
+            changes.append(new_mode)
+            return Decision(wake_ms=now_ms + RESEND_INTERVAL_MS)
         leaving = None
         save = self.move.advance_save(shard, cluster_map, incarnations, now_ms=now_ms) if self.move else None
         if self.move is not None and save is None:
@@ -283,14 +292,12 @@ class ShardController:
             leaving = self.move.node_id if self.move.can_leave(shard, cluster_map, incarnations) else None
             if self.move.is_done:
                 self.move = leaving = None
-        # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
-        # links.
-        lag_timeout_ms = rules.node_timeout_ms * 3 // 2
+        lag_timeout_ms = _lag_timeout_ms(rules)
         action = self.in_sync_set.decide(
             shard,
             incarnations,
             cluster_map,
-            ack_replicas=rules.ack_replicas,
+            ack_replicas=rules.confirming_count,
             lag_timeout_ms=lag_timeout_ms,
             now_ms=now_ms,
             leaving=leaving,
@@ -310,6 +317,16 @@ class ShardController:
         if action is not None:
             changes.append(action)
         return Decision(directives=() if save is None else (save,), wake_ms=wake_ms)
+
+
+def _lag_timeout_ms(rules: FailoverRules) -> int:
+    """Return how long a member of the in-sync set may be reported as lagging before it is removed."""
+    if rules.is_replicated:
+        # Writes wait meanwhile, for at most the node timeout in all.
+        return max(rules.node_timeout_ms - LAG_DETECTION_MS, RESEND_INTERVAL_MS)
+    # Longer than it takes to detect that the primary's host is unreachable, which also breaks replication
+    # links.
+    return rules.node_timeout_ms * 3 // 2
 
 
 def _out_of_sync_keys(

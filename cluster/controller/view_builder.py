@@ -6,7 +6,7 @@ import attrs
 
 from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.controller.standbys import is_zone_standby
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord, ShardRecord
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord
 from pycluster.cluster.messages.local import ShardWait
 from pycluster.cluster.messages.peers import NodeGossip
 from pycluster.cluster.view import WILDCARD_HOSTS, ClusterView, NodeId, NodeRecord, Role, ShardId
@@ -71,7 +71,7 @@ def build_view(
             records[member.node_id] = cached = (
                 inputs,
                 _build_node_record(
-                    addressed, shard, node_state, waits_for, zone=host.zone, is_standby=is_standby
+                    addressed, cluster_map, node_state, waits_for, zone=host.zone, is_standby=is_standby
                 ),
             )
         nodes.append(cached[1])
@@ -114,13 +114,14 @@ def _with_address(member: MemberRecord, host: HostRecord, *, is_local: bool) -> 
 
 def _build_node_record(
     member: MemberRecord,
-    shard: ShardRecord,
+    cluster_map: ClusterMap,
     node_state: LocalNodeState | NodeGossip,
     waits_for: str,
     *,
     zone: str,
     is_standby: bool,
 ) -> NodeRecord:
+    shard = cluster_map.shards_by_id[member.shard_id]
     is_primary = member.node_id == shard.primary_id
     return NodeRecord(
         node_id=member.node_id,
@@ -147,6 +148,8 @@ def _build_node_record(
         zone=zone,
         is_standby=is_standby,
         maxmemory_bytes=member.maxmemory_bytes,
+        remote_in_sync=tuple(each.run_id for each in cluster_map.remote_in_sync(shard)) if is_primary else (),
+        is_replicated=shard.is_replicated,
         is_in_sync=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set

@@ -19,6 +19,7 @@ from pycluster.cluster.map.cluster_map import (
     ShardRecord,
 )
 from pycluster.cluster.map.primary_change import PrimaryChange
+from pycluster.cluster.map.shard_mode import ShardMode
 from pycluster.cluster.view import NodeId, ShardId
 
 
@@ -129,6 +130,25 @@ class ChangeInSyncSet:
         shard = _shard_at_version(draft, self.shard_id, self.entry_version)
         _check_members(draft, shard, self.in_sync_set)
         return with_shard(draft, attrs.evolve(shard, in_sync_set=tuple(sorted(self.in_sync_set))))
+
+
+@attrs.frozen(kw_only=True)
+class ChangeShardMode:
+    """Replace a shard's mode."""
+
+    shard_id: ShardId
+    entry_version: int
+    mode: ShardMode
+
+    def apply(self, draft: ClusterMap) -> ClusterMap:
+        shard = _shard_at_version(draft, self.shard_id, self.entry_version)
+        updated = attrs.evolve(shard, mode=self.mode)
+        if updated.is_replicated and not shard.is_replicated:
+            # These replicas may lack answered writes, so they rejoin through the handshake.
+            remote = draft.remote_in_sync(shard)
+            local = tuple(each for each in shard.in_sync_set if each not in remote)
+            updated = attrs.evolve(updated, in_sync_set=local)
+        return with_shard(draft, updated)
 
 
 @attrs.frozen(kw_only=True)

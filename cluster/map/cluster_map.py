@@ -6,7 +6,7 @@ be wrong without harm. Every change creates a new version; see :mod:`pycluster.c
 """
 
 import hashlib
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 from itertools import pairwise
 
@@ -17,6 +17,7 @@ from attrs.validators import and_, instance_of, max_len, optional
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
 from pycluster.cluster.map.failover_log import NO_FAILOVER_LOG, FailoverLog
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
+from pycluster.cluster.map.shard_mode import HOST_MODE, Consistency, ShardMode
 from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,
@@ -126,6 +127,7 @@ class ShardRecord(_Record):
         imports: Slots being migrated to this shard. They belong to their source until one change transfers
             them.
         open_slots: Slots that a tool is migrating key by key, in ascending order.
+        mode: The durability settings in which the shard differs from its primary's host.
 
     The primary of a shard that serves slots deletes any key outside its slots and imports. A migration source
     therefore keeps its keys until the map assigns their slots to another shard.
@@ -142,6 +144,7 @@ class ShardRecord(_Record):
     plain_port: int = attrs.field(default=0, validator=is_port, metadata={LATER: True})
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
     open_slots: tuple[OpenSlot, ...] = attrs.field(default=(), metadata={LATER: True})
+    mode: ShardMode = attrs.field(default=HOST_MODE, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if self.plain_port and (self.slots or self.imports or self.open_slots):
@@ -164,6 +167,17 @@ class ShardRecord(_Record):
             if self.primary_run_id is None
             else Incarnation(node_id=self.primary_id, run_id=self.primary_run_id)
         )
+
+    @property
+    def is_replicated(self) -> bool:
+        """Whether writes wait for one of the in-sync replicas on other hosts, if there are any."""
+        return self.mode.consistency is Consistency.REPLICATED
+
+    def ack_replicas(self, host_ack_replicas: int) -> int:
+        """Return the number of replicas without which a write fails, given the number for the host."""
+        if self.mode.consistency is None:
+            return host_ack_replicas
+        return max(host_ack_replicas, 1) if self.mode.consistency is Consistency.ACKNOWLEDGED else 0
 
     @property
     def holds_data(self) -> bool:
@@ -333,6 +347,10 @@ class ClusterMap:
         member = self.members_by_id.get(node_id)
         return None if member is None else self.shards_by_id[member.shard_id]
 
+    def remote_in_sync(self, shard: ShardRecord) -> tuple[Incarnation, ...]:
+        """Return a shard's in-sync replicas that are not on its primary's host."""
+        return remote_replicas(shard, shard.in_sync_set, self.members_by_shard[shard.shard_id])
+
     def addressed_member(self, node_id: NodeId) -> MemberRecord:
         """Return a member with its host's current `bus_host`, which is its address if it binds a wildcard."""
         member = self.members_by_id[node_id]
@@ -348,6 +366,14 @@ class ClusterMap:
         return all(
             2 * len(hosts.intersection(each)) > len(each) for each in (self.voters, self.previous_voters)
         )
+
+
+def remote_replicas(
+    shard: ShardRecord, replicas: Iterable[Incarnation], members: Iterable[MemberRecord]
+) -> tuple[Incarnation, ...]:
+    """Return the `replicas` that are not on the primary's host. `members` include them and the primary."""
+    hosts = {member.node_id: member.host_id for member in members}
+    return tuple(each for each in replicas if hosts[each.node_id] != hosts[shard.primary_id])
 
 
 def display_names(members: Collection[MemberRecord]) -> dict[NodeId, str]:

@@ -3,6 +3,7 @@
 import attrs
 
 from pycluster.cluster.map.cluster_map import Incarnation, RunId
+from pycluster.cluster.map.shard_mode import ShardMode
 from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.messages.local import message_class
@@ -65,6 +66,14 @@ class SaveReport:
     problem: str = ""
 
 
+@attrs.frozen(kw_only=True)
+class SetProposal:
+    """The in-sync replicas on other hosts that are proposed for the version after `entry_version`."""
+
+    entry_version: int = attrs.field(validator=is_counter)
+    run_ids: tuple[RunId, ...]
+
+
 @wire_names(
     upstream_run_id="follows",
     replication_id="history",
@@ -115,6 +124,10 @@ class ReplicationState:
         obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
             persistence. 0 if none did, and once it has rejoined its shard.
         evicts_any_key: It is a cache, by `cluster.shard_kind.is_cache`.
+        mode: Its durability settings. None if its release does not report them.
+        proposal: The proposal that it has accepted at `entry_version`, as a primary.
+        is_proposal_confirmed: One of the proposed replicas has every answered write, or none is proposed.
+        is_stopping: It is shutting down, and has handed over its primary role if it had one.
         delays: Its disk and CPU delays. Its bus adds those that only the bus can measure.
     """
 
@@ -147,6 +160,10 @@ class ReplicationState:
     paused_keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
     needs_full_sync: bool = attrs.field(default=False, metadata={LATER: True})
     delays: Delays = attrs.field(default=NO_DELAYS, metadata={LATER: True})
+    mode: ShardMode | None = attrs.field(default=None, metadata={LATER: True})
+    proposal: SetProposal | None = attrs.field(default=None, metadata={LATER: True})
+    is_proposal_confirmed: bool = attrs.field(default=False, metadata={LATER: True})
+    is_stopping: bool = attrs.field(default=False, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:
@@ -291,6 +308,8 @@ class NodeDirective:
         pause_version: Pause writes and report the offset. The value is a shard entry version too.
         proposed_in_sync_set: A proposed in-sync set. Require enough acknowledgements from these replicas as
             well, and report when they have every acknowledged write.
+        proposal: Also wait for one of these replicas, and report when it has every answered write. A primary
+            ignores a second proposal for the same version of the shard's entry.
         probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
             no probe. A probe directive has no other field set.
         save: Make the shard's data durable, and report the outcome. No other field is set.
@@ -308,6 +327,7 @@ class NodeDirective:
     save: SaveRequest | None = attrs.field(default=None, metadata={LATER: True})
     keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
     discards_leftovers: bool = attrs.field(default=False, metadata={LATER: True})
+    proposal: SetProposal | None = attrs.field(default=None, metadata={LATER: True})
 
 
 @message_class

@@ -265,6 +265,7 @@ class HostReport:
         zone: The host's zone; empty if it has no label.
         memory: The memory of its nodes, by node id. None unless placement is automatic.
         limits: The `maxmemory` of its running nodes, by node id.
+        knows_shard_modes: The bus and its running nodes are of a release that supports `ShardRecord.mode`.
     """
 
     wire_name = "HostReport"
@@ -280,6 +281,7 @@ class HostReport:
     )
     memory: Mapping[str, NodeMemory] | None = attrs.field(default=None, hash=False, metadata={LATER: True})
     limits: Mapping[str, int] | None = attrs.field(default=None, hash=False, metadata={LATER: True})
+    knows_shard_modes: bool = attrs.field(default=False, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not all(0 <= limit <= COUNTER_MAX for limit in (self.limits or {}).values()):

@@ -31,6 +31,7 @@ def main() -> int:
         kept_faults=options.keep,
         only=options.only,
         is_auto_placement=options.auto_placement,
+        is_replicated=options.replicated,
     )
     runs = violations = 0
     deadline = time.monotonic() + options.seconds
@@ -92,6 +93,7 @@ def _parse_options() -> argparse.Namespace:
         default=0,
         help="use acknowledged mode: replicas that must acknowledge a write",
     )
+    parser.add_argument("--replicated", action="store_true", help="use replicated mode")
     parser.add_argument(
         "--only",
         type=_fault_kinds,

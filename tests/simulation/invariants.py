@@ -11,7 +11,7 @@ from simulation.slot_writers import InvariantViolationError as InvariantViolatio
 from simulation.slot_writers import SlotWriters
 
 from pycluster.cluster.consensus.persistent_state import PersistentState
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, ShardRecord
 from pycluster.cluster.messages.local import encode
 from pycluster.cluster.messages.peers import Accepted, Ballot, HeartbeatReply, Promise
 from pycluster.cluster.view import ShardId
@@ -35,8 +35,8 @@ class Invariants:
     Attributes:
         committed: Every cluster map that a quorum stored or a host adopted, by version.
         writers: The run id that wrote under each version of a shard's entry.
-        acked_writes: Writes acknowledged to clients in acknowledged mode, by slot, or by shard for a plain
-            port.
+        acked_writes: Writes acknowledged to clients in acknowledged or replicated mode, by slot, or by
+            shard for a plain port.
         replicated_prefix: For each shard, a log and the length of its prefix that all in-sync replicas had.
         settings: For each cluster-wide setting, the version in which its last change was confirmed.
         forced_shards: The shards whose loss an operator has accepted.
@@ -80,6 +80,24 @@ class Invariants:
         if known is cluster_map:
             self._check_settings(cluster_map)
             self._check_empty_promotions(cluster_map)
+        if cluster_map is self.newest:
+            self._check_remote_sets(cluster_map)
+
+    def _check_remote_sets(self, cluster_map: ClusterMap) -> None:
+        """S4: in replicated mode, a set with replicas on other hosts has every write that was answered."""
+        for shard in cluster_map.shards:
+            if shard.is_replicated and (primary := self.world.process(shard.primary)) and primary.is_primary:
+                self._check_remote_set(cluster_map, shard, primary)
+
+    def _check_remote_set(self, cluster_map: ClusterMap, shard: ShardRecord, primary: SimulatedNode) -> None:
+        if shard.primary != primary.incarnation or not shard.is_replicated:
+            return
+        replicas = [each for each in map(self.world.process, cluster_map.remote_in_sync(shard)) if each]
+        if replicas and max(len(each.log) for each in replicas) < primary.confirmed_offset:
+            raise InvariantViolationError(
+                f"S4: {primary.incarnation.run_id[-3:]} has answered a write that no in-sync replica on "
+                "another host has"
+            )
 
     def _check_empty_promotions(self, cluster_map: ClusterMap) -> None:
         """S11: except in a cache, no empty node replaces a live primary or in-sync replica with data."""
@@ -221,6 +239,8 @@ class Invariants:
         shard = process.shard
         assert shard is not None
         slot = self.world.slot_of[write_id]
+        if (newest_entry := self.newest.shards_by_id.get(shard.shard_id)) is not None:
+            self._check_remote_set(self.newest, newest_entry, process)
         self.acked_writes.setdefault(shard.shard_id if slot is None else slot, []).append(write_id)
         if slot is not None:
             if self.slots.new_primary_lacks(process, slot, write_id):
@@ -252,7 +272,7 @@ class Invariants:
             logs = [
                 other.log
                 for other in self.world.processes_of(shard_id)
-                if other is not process and (other.has_replicated or other.is_stable)
+                if other is not process and (other.is_stable or self._must_be_awaited(other, shard))
             ]
             # Failover also waits for the files of a process that has just started or is about to.
             for log in (*logs, *self.rollback_check.available_logs(shard_id, exclude=process)):
@@ -269,6 +289,15 @@ class Invariants:
                 self.acked_writes[key] = [
                     write_id for write_id in self.acked_writes.get(key, ()) if write_id in present
                 ]
+
+    def _must_be_awaited(self, node: SimulatedNode, shard: ShardRecord) -> bool:
+        """Whether the failover that led to `shard` had to wait for a node, even if it was unreachable."""
+        if not shard.is_replicated:
+            return node.has_replicated
+        versions = sorted((each for each in self.committed if each < shard.entry_version), reverse=True)
+        entries = (self.committed[version].shards_by_id.get(shard.shard_id) for version in versions)
+        before = next((each for each in entries if each and each.primary != shard.primary), None)
+        return before is not None and node.incarnation in (before.primary, *before.in_sync_set)
 
     def _writes(self, log: Iterable[LogEntry]) -> set[int]:
         return {write_id for each in writes_by_slot(log, self.world.slot_of).values() for write_id in each}

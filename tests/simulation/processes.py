@@ -16,6 +16,7 @@ from pycluster.cluster.messages.incarnations import (
     NodeDirective,
     ProbeReport,
     ReplicationState,
+    SetProposal,
 )
 from pycluster.cluster.view import SlotImport
 
@@ -44,6 +45,9 @@ class SimulatedNode:
         resumed_at: When it last ran between two pauses of a throttle.
         written_at: When it accepted the write that the next one waits for, if writes wait for the disk.
         delays: The delays that it has last reported.
+        proposal: The proposal that it has accepted as a primary.
+        proposal_offset: The length of its log at that time.
+        is_stopping: Whether it is a replica that is shutting down.
     """
 
     world: World
@@ -66,6 +70,9 @@ class SimulatedNode:
     pause_version: int = 0
     upstream_run_id: str | None = None
     proposed_in_sync_set: tuple[str, ...] = ()
+    proposal: SetProposal | None = None
+    proposal_offset: int = 0
+    is_stopping: bool = False
     acked: dict[str, int] = attrs.field(factory=dict)
     confirmed_offset: int = 0
     paused_at: float = 0.0
@@ -137,8 +144,10 @@ class SimulatedNode:
             return None
         shard = self.shard
         entry_version = 0 if shard is None else shard.entry_version
+        mode = None if self.host_id in self.world.outdated_hosts else self.world.mode
         if self.has_foreign_data:
             return ReplicationState(
+                mode=mode,
                 fence_version=self.fence_version,
                 pause_version=self.pause_version,
                 entry_version=entry_version,
@@ -169,7 +178,16 @@ class SimulatedNode:
             has_persistence=self.world.has_persistence,
             is_memory_only=not self.world.has_persistence and (self.has_replicated or not self.log),
             evicts_any_key=self.world.evicts_any_key,
+            mode=mode,
+            proposal=self.proposal,
+            is_proposal_confirmed=self.is_proposal_confirmed,
+            is_stopping=self.is_stopping,
         )
+
+    @property
+    def is_proposal_confirmed(self) -> bool:
+        """Whether a proposed replica has every write that it had when it accepted the proposal."""
+        return self.proposal is not None and self._has_any_ack(self.proposal_offset, self.proposal.run_ids)
 
     @property
     def was_unreachable(self) -> bool:
@@ -214,6 +232,9 @@ class SimulatedNode:
         is_new = self.shard is None or shard.entry_version > self.shard.entry_version
         if self.shard is not None and self.shard.shard_id != shard.shard_id:
             self.has_foreign_data = True
+        if self.is_primary and shard.is_replicated and self.shard and not self.shard.is_replicated:
+            # These writes were answered under another mode.
+            self.confirmed_offset = len(self.log)
         self.shard = shard
         is_primary = self.is_named_primary(shard)
         if is_primary and not self.is_primary:
@@ -232,11 +253,13 @@ class SimulatedNode:
         self.needs_cleanup |= is_new
         if is_new:
             self.fence_version = self.pause_version = 0
-            self.proposed_in_sync_set = ()
+            self.proposed_in_sync_set, self.proposal = (), None
         if self.upstream_run_id != shard.primary_run_id:
             self.disconnect_from_primary()
         if is_primary:
             self.accepts_plain_port = shard.plain_port > 0
+            if shard.is_replicated:
+                self._release_replies()
         else:
             self.close_plain_port()
 
@@ -268,11 +291,18 @@ class SimulatedNode:
             self.pause_version, self.paused_at = directive.pause_version, self.world.timeline.now
         if directive.proposed_in_sync_set:
             self.proposed_in_sync_set = directive.proposed_in_sync_set
+        if directive.proposal is not None and self.may_accept(directive.proposal):
+            self.proposal, self.proposal_offset = directive.proposal, len(self.log)
         if directive.fence_version >= shard.entry_version and self.fence_version != directive.fence_version:
             self.world.streams.drain(self)
             if not directive.until_offset or len(self.log) >= directive.until_offset:
                 self.fence_version = directive.fence_version
                 self.disconnect_from_primary()
+
+    def may_accept(self, proposal: SetProposal) -> bool:
+        """Whether this is the first proposal for the version of its shard's entry."""
+        is_current = self.shard is not None and proposal.entry_version == self.shard.entry_version
+        return self.is_primary and is_current and self.proposal is None
 
     def close_plain_port(self) -> None:
         """Stop accepting clients on the plain port."""
@@ -328,28 +358,45 @@ class SimulatedNode:
     def handle_ack(self, run_id: str, length: int) -> None:
         """Record the log length that a replica has acknowledged."""
         if self.is_running and self.is_primary:
+            was_confirmed = self.is_proposal_confirmed
             self.acked[run_id] = max(self.acked.get(run_id, 0), length)
             self._release_replies()
+            if self.is_proposal_confirmed and not was_confirmed:
+                host = self.world.hosts[self.host_id]
+                host.deliver_state(self)
+                host.run_core()
 
     def _release_replies(self) -> None:
         """Reply to the writes that enough replicas have acknowledged."""
-        ack_replicas = self.world.ack_replicas
         shard = self.shard
-        if not ack_replicas or shard is None or not self.world.hosts[self.host_id].has_valid_lease:
+        if shard is None or not (self.world.ack_replicas or shard.is_replicated):
             return
-        members = {incarnation.run_id for incarnation in shard.in_sync_set}
-        while self.confirmed_offset < len(self.log) and self._has_enough_acks(
-            self.confirmed_offset + 1, members
-        ):
-            if self.proposed_in_sync_set and not self._has_enough_acks(
-                self.confirmed_offset + 1, set(self.proposed_in_sync_set)
-            ):
-                return
+        # In replicated mode, the rule alone must protect the writes, without help from the lease.
+        if not shard.is_replicated and not self.world.hosts[self.host_id].has_valid_lease:
+            return
+        while self.confirmed_offset < len(self.log) and self._is_confirmed(shard, self.confirmed_offset + 1):
             self.confirmed_offset += 1
             entry = self.log[self.confirmed_offset - 1]
             # The source shard replies to imported writes.
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.incarnation:
                 self.world.invariants.handle_reply(self, entry)
+
+    def _is_confirmed(self, shard: ShardRecord, length: int) -> bool:
+        if shard.is_replicated:
+            return all(self._has_any_ack(length, run_ids) for run_ids in self.awaited_sets(shard))
+        proposed = set(self.proposed_in_sync_set)
+        return self._has_enough_acks(length, {each.run_id for each in shard.in_sync_set}) and (
+            not proposed or self._has_enough_acks(length, proposed)
+        )
+
+    def awaited_sets(self, shard: ShardRecord) -> list[tuple[str, ...]]:
+        """Return the committed and the proposed replicas on other hosts."""
+        replicas = filter(None, map(self.world.process, shard.in_sync_set))
+        committed = tuple(each.incarnation.run_id for each in replicas if each.host_id != self.host_id)
+        return [committed] if self.proposal is None else [committed, self.proposal.run_ids]
+
+    def _has_any_ack(self, length: int, run_ids: tuple[str, ...]) -> bool:
+        return not run_ids or any(self.acked.get(run_id, 0) >= length for run_id in run_ids)
 
     def is_replicated(self, length: int, ack_replicas: int | None = None) -> bool:
         """Whether enough in-sync replicas have `length` entries of its log. In eventual mode, one is needed

@@ -105,7 +105,9 @@ class RollbackCheck:
 
     def _has_acknowledged_for(self, node: SimulatedNode, primary: SimulatedNode) -> bool:
         shard = primary.shard
-        return self.world.ack_replicas > 0 and shard is not None and node.incarnation in shard.in_sync_set
+        if shard is None or not (self.world.ack_replicas or shard.is_replicated):
+            return False
+        return node.incarnation in shard.in_sync_set
 
     def _write_time(self, log: list[LogEntry], length: int) -> float:
         entry = log[length - 1]

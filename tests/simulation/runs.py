@@ -25,6 +25,7 @@ HEAL_MS = 2 * NODE_TIMEOUT_MS
 backoff.
 """
 
+UNANSWERED_WRITES_MAX = 5
 FAULTS_SHOWN = 15
 PAUSE_MS = 1_500
 
@@ -51,6 +52,7 @@ class Plan:
         kept_faults: The numbers of the faults to inject, or None for all.
         only: The fault kinds to choose from, by their names in `KINDS`. Empty means all.
         is_auto_placement: Whether placement is automatic, with hosts and zones that join, drain and are lost.
+        is_replicated: Whether the shards are in replicated mode. They have two replicas from nine nodes on.
     """
 
     seed: int
@@ -64,6 +66,7 @@ class Plan:
     kept_faults: tuple[int, ...] | None = None
     only: tuple[str, ...] = ()
     is_auto_placement: bool = False
+    is_replicated: bool = False
 
     @property
     def command(self) -> str:
@@ -73,6 +76,8 @@ class Plan:
             options += f" --pause {self.pause_ms}"
         if self.ack_replicas:
             options += f" --copies {self.ack_replicas}"
+        if self.is_replicated:
+            options += " --replicated"
         if self.node_timeout_ms != NODE_TIMEOUT_MS:
             options += f" --node-timeout {self.node_timeout_ms}"
         if self.is_auto_placement:
@@ -150,8 +155,9 @@ def run_plan(plan: Plan) -> Run:
     """Execute a plan. If an invariant is violated, raise `InvariantViolationError` with the command that
     replays the run.
     """
-    # In acknowledged mode, use at least two replicas if there are enough nodes.
-    replicas = max(plan.ack_replicas, 2 if plan.ack_replicas and plan.nodes >= 9 else 1)
+    # If writes wait for replicas, use at least two if there are enough nodes.
+    waits = plan.ack_replicas > 0 or plan.is_replicated
+    replicas = max(plan.ack_replicas, 2 if waits and plan.nodes >= 9 else 1)
     shards = max(plan.nodes // (replicas + 1), 1)
     world = World(
         plan.seed,
@@ -161,6 +167,7 @@ def run_plan(plan: Plan) -> Run:
         ack_replicas=plan.ack_replicas,
         pace=max(plan.pace, PLACEMENT_PACE) if plan.is_auto_placement else plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
+        is_replicated=plan.is_replicated,
     )
     run = Run(plan, world)
     run.execute()
@@ -245,6 +252,9 @@ def _recovery_problem(world: World) -> str:
                 if host.core and host.is_coordinator
             ]
             return f"shard {shard.shard_id[-3:]} is not served: {waits}"
+        is_waiting = primary.shard is not None and primary.shard.is_replicated
+        if is_waiting and len(primary.log) - primary.confirmed_offset > UNANSWERED_WRITES_MAX:
+            return f"shard {shard.shard_id[-3:]} does not answer its writes"
     if paused := {
         slot for process in world.live_processes() if process.is_primary for slot in process.paused_slots
     }:

@@ -1,4 +1,4 @@
-"""Random faults on one and several hosts, in both consistency modes: invariants hold and the cluster
+"""Random faults on one and several hosts, in each consistency mode: invariants hold and the cluster
 recovers.
 
 A failure prints the command that replays it. `scripts/tools/simulate` runs fresh seeds.
@@ -24,14 +24,17 @@ PLANS = [
     Plan(seed=0, hosts=3, ack_replicas=1),
     Plan(seed=0, hosts=3, nodes=9, ack_replicas=2),
     Plan(seed=0, hosts=5, nodes=9, ack_replicas=2),
+    Plan(seed=0, hosts=2, nodes=9, is_replicated=True),
+    Plan(seed=0, hosts=3, is_replicated=True),
+    Plan(seed=0, hosts=5, nodes=9, is_replicated=True),
 ]
 
 
 def plan_id(plan: Plan) -> str:
-    return f"{plan.hosts}-hosts-{plan.ack_replicas}-acks"
+    return f"{plan.hosts}-hosts-{'replicated' if plan.is_replicated else f'{plan.ack_replicas}-acks'}"
 
 
-@pytest.mark.gate_cases("1-hosts-0-acks", "3-hosts-1-acks", "5-hosts-2-acks")
+@pytest.mark.gate_cases("1-hosts-0-acks", "3-hosts-1-acks", "3-hosts-replicated", "5-hosts-2-acks")
 @pytest.mark.parametrize("plan", PLANS, ids=plan_id)
 def test_invariants_hold_under_random_faults(plan):
     for seed in SEEDS:

@@ -16,6 +16,7 @@ from simulation.streams import ReplicationStreams
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord
+from pycluster.cluster.map.shard_mode import Consistency, ShardMode
 from pycluster.cluster.messages.incarnations import CleanShutdown
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.view import NodeId, ShardId
@@ -53,6 +54,7 @@ class World:
         fsync_always: Whether every write is on disk before its reply.
         has_persistence: Whether nodes save periodically.
         evicts_any_key: Whether the shards are caches, which may continue empty.
+        is_replicated: Whether the nodes have `consistency replicated`.
     """
 
     def __init__(
@@ -69,7 +71,15 @@ class World:
         fsync_always: bool = False,
         has_persistence: bool = True,
         evicts_any_key: bool = False,
+        is_replicated: bool = False,
     ) -> None:
+        consistency = Consistency.ACKNOWLEDGED if ack_replicas else Consistency.EVENTUAL
+        self.mode = ShardMode(
+            consistency=Consistency.REPLICATED if is_replicated else consistency, fsync_always=fsync_always
+        )
+        """The durability settings that the nodes report."""
+        self.outdated_hosts: set[HostId] = set()
+        """The hosts whose nodes run a release without shard modes."""
         self.has_persistence, self.evicts_any_key = has_persistence, evicts_any_key
         self.rng = random.Random(seed)
         self.timeline = Timeline()
