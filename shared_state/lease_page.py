@@ -17,7 +17,8 @@ RECENT_EXPIRIES_MAX = 5
 
 # The indexes of the header's 64-bit fields, after the expiry time and the selector of the error message.
 _WAIT, _EXPIRY_COUNT, _RECENT_EXPIRIES = 2, 3, 4
-_HEADER_BYTES = 8 * (_RECENT_EXPIRIES + RECENT_EXPIRIES_MAX)
+_COVERS_READS = _RECENT_EXPIRIES + RECENT_EXPIRIES_MAX
+_HEADER_BYTES = 8 * (_COVERS_READS + 1)
 
 
 class LeasePage:
@@ -63,6 +64,10 @@ class LeasePage:
     def set_wait(self, wait_ms: int) -> None:
         """Set how long after the expiry requests wait for a renewal before they fail."""
         self._header[_WAIT] = wait_ms
+
+    def set_covers_reads(self, covers_reads: bool) -> None:
+        """Set whether reads fail too once requests no longer wait for a renewal."""
+        self._header[_COVERS_READS] = covers_reads
 
     def record_expiry(self) -> None:
         """Count the expiry of the current lease."""
@@ -113,7 +118,7 @@ def read_expiries(directory: Path) -> tuple[int, list[int]]:
     except FileNotFoundError:
         return 0, []
     header = memoryview(page[:_HEADER_BYTES].ljust(_HEADER_BYTES, b"\0")).cast("Q")
-    return header[_EXPIRY_COUNT], [at_ms for at_ms in header[_RECENT_EXPIRIES:] if at_ms]
+    return header[_EXPIRY_COUNT], [at_ms for at_ms in header[_RECENT_EXPIRIES:_COVERS_READS] if at_ms]
 
 
 def is_page_missing(directory: Path) -> bool:

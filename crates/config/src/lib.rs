@@ -120,6 +120,8 @@ pub struct Config {
     pub search_timeout: i64,
     /// Maximum number of bytes queued for one peer node; 0 means [`pycluster_server::cluster::links::QUEUE_BYTES_MAX`].
     pub cluster_link_sendbuf_limit: u64,
+    /// Whether a primary serves reads although its host is cut off from the quorum.
+    pub cluster_allow_reads_when_down: bool,
     pub output_limits: OutputLimits,
     pub replication: ReplicationSettings,
     /// The address that this node announces to its primary as a replica; if empty, the connection's source
@@ -271,6 +273,7 @@ impl Default for Config {
             once_max_memory: 32 << 20,
             search_timeout: 500,
             cluster_link_sendbuf_limit: 0,
+            cluster_allow_reads_when_down: false,
             output_limits: OutputLimits::default(),
             replication: ReplicationSettings::default(),
             replica_announce_ip: String::new(),

@@ -20,7 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use pycluster_resp::slot::SlotIndex;
 use pycluster_server::Identity;
 use pycluster_server::cluster::ownership::Topology;
-use pycluster_server::replication::{Handshake, IN_SYNC_LAG_MAX_MS, InSyncReplicas};
+use pycluster_server::replication::{Handshake, IN_SYNC_LAG_MAX_MS, InSyncReplicas, RemoteReplicas};
 use pycluster_system::version::REDIS_VERSION;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -442,6 +442,15 @@ impl Engine {
             next: next.map(replication::run_ids),
         };
         self.core().set_in_sync_replicas(copies).map_err(to_py_err)
+    }
+
+    #[pyo3(signature = (run_ids, next = None))]
+    fn set_remote_replicas(&mut self, run_ids: Vec<String>, next: Option<Vec<String>>) -> PyResult<()> {
+        let replicas = RemoteReplicas {
+            committed: replication::run_ids(run_ids),
+            next: replication::run_ids(next.unwrap_or_default()),
+        };
+        self.core().set_remote_replicas(replicas).map_err(to_py_err)
     }
 
     fn is_confirmed_by(&mut self, run_ids: Vec<String>) -> bool {

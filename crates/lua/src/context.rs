@@ -21,6 +21,8 @@ pub enum YieldReason {
     Call,
     /// The script requests an ACL check of a command. The reply is 1, 0 or an error.
     AclCheck,
+    /// The script polls the checkpoint in its only argument. The reply is the checkpoint to poll next, or null.
+    Checkpoint,
     /// The script has used up its time slice.
     SliceExpired,
     /// The script has finished.
@@ -41,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) time_slice: Cell<(u64, f64)>,
     /// Whether the effects of the script's commands are replicated.
     pub is_replicated: Cell<bool>,
+    /// Whether the script has called `server.await_replica`.
+    pub(crate) awaits_replica: Cell<bool>,
     /// The error with which to abort the script, if it is being killed.
     pub(crate) abort_error: Cell<Option<&'static str>>,
     /// The current `cjson` options.
@@ -74,6 +78,7 @@ impl Context {
             reply: RefCell::default(),
             time_slice: Cell::new((0, 0.0)),
             is_replicated: Cell::new(true),
+            awaits_replica: Cell::new(false),
             abort_error: Cell::new(None),
             json: Cell::default(),
             registrations: RefCell::default(),

@@ -179,6 +179,7 @@ impl Interpreter {
         let context = self.context();
         context.abort_error.set(None);
         context.is_replicated.set(true);
+        context.awaits_replica.set(false);
         context.reply.borrow_mut().protocol = Protocol::Resp2;
         let mut stack = self.stack();
         stack.set_aborting(false);
@@ -332,6 +333,12 @@ impl Interpreter {
     #[inline]
     pub fn is_replicated(&self) -> bool {
         self.context().is_replicated.get()
+    }
+
+    /// Returns true if the script's reply must wait for a replica on another host.
+    #[inline]
+    pub fn awaits_replica(&self) -> bool {
+        self.context().awaits_replica.get()
     }
 
     /// Writes the return value of a finished script to `reply`.

@@ -1,4 +1,4 @@
-//! `server.call`, `server.pcall` and `server.acl_check_cmd`: running commands from a script.
+//! `server.call`, `server.pcall` and the other functions that the host executes for a script.
 
 use pycluster_resp::{ArgsBuilder, as_integer, push_shortest};
 
@@ -30,6 +30,15 @@ pub(crate) fn acl_check_cmd(stack: &mut Stack<'_>) -> NativeResult {
     let allowed = stack.number(-1) != 0.0;
     stack.push_boolean(allowed);
     Ok(1)
+}
+
+/// `server.checkpoint(previous)`: returns a false value once the data is durable, and otherwise the argument for the
+/// next call. The first call passes an empty string.
+pub(crate) fn checkpoint(stack: &mut Stack<'_>) -> NativeResult {
+    if stack.len() != 1 {
+        return Err(push_error_table(stack, "ERR server.checkpoint() requires one argument."));
+    }
+    if yield_request(stack, YieldReason::Checkpoint)? { Ok(1) } else { Err(RaisedError::Value) }
 }
 
 /// Suspends the script so that the host handles the command given by the Lua arguments, then pushes the

@@ -7,7 +7,7 @@ use pycluster_system::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Vers
 
 use super::error::push_error_table;
 use super::function::{NativeFunction, NativeResult};
-use super::server_call::{acl_check_cmd, call, pcall};
+use super::server_call::{acl_check_cmd, call, checkpoint, pcall};
 use super::stack::{GLOBALS_INDEX, LuaType, Stack};
 
 /// The API available to both EVAL scripts and library functions.
@@ -21,6 +21,8 @@ const FUNCTIONS: &[(&str, NativeFunction)] = &[
     ("status_reply", status_reply),
     ("set_repl", set_repl),
     ("acl_check_cmd", acl_check_cmd),
+    ("await_replica", await_replica),
+    ("checkpoint", checkpoint),
 ];
 
 /// The API available only to EVAL scripts.
@@ -181,6 +183,12 @@ fn set_repl(stack: &mut Stack<'_>) -> NativeResult {
         return Err(push_error_table(stack, text));
     }
     stack.context().is_replicated.set(flags != 0.0);
+    Ok(0)
+}
+
+/// `server.await_replica()`: defers the script's reply until an in-sync replica on another host has its effects.
+fn await_replica(stack: &mut Stack<'_>) -> NativeResult {
+    stack.context().awaits_replica.set(true);
     Ok(0)
 }
 

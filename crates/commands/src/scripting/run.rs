@@ -170,6 +170,7 @@ fn run_time_slice(call: &mut Call<'_>, mut running: RunningScript) -> CommandRes
             YieldReason::Call if proxy_scope::reject_called_command(call, &mut running) => {}
             YieldReason::Call => script_calls::run_called_command(call, &mut nested, &mut running),
             YieldReason::AclCheck => script_calls::check_acl(call, &mut running),
+            YieldReason::Checkpoint => script_calls::poll_checkpoint(call, &mut running),
             YieldReason::SliceExpired => {}
         }
         if running.control_request != ControlRequestState::None {
@@ -214,6 +215,9 @@ fn finish(call: &mut Call<'_>, mut running: RunningScript) -> CommandResult {
     let result = running.machine.finish(call.reply);
     call.session.revealed_offset =
         call.session.revealed_offset.max(std::mem::take(&mut running.session.revealed_offset));
+    if running.machine.awaits_replica() {
+        call.server.await_remote_replica(call.session);
+    }
     recycle_interpreter(call, running.machine, running.function.is_some());
     call.server.scripting.scripts.session = Some(running.session);
     match result {

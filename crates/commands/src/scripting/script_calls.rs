@@ -94,6 +94,15 @@ pub(crate) fn check_acl(call: &Call<'_>, running: &mut RunningScript) {
     }
 }
 
+/// Handles `server.checkpoint()`.
+pub(crate) fn poll_checkpoint(call: &mut Call<'_>, running: &mut RunningScript) {
+    let (request_args, mut reply) = running.machine.request_and_reply_buffers();
+    match call.server.poll_checkpoint(request_args.args().get(0)) {
+        Some(checkpoint) => reply.bulk(checkpoint.as_bytes()),
+        None => reply.null(),
+    }
+}
+
 /// Handles a called command that has started to wait. A script can wait for a control request to Python, but
 /// not for anything slower.
 #[cold]

@@ -19,7 +19,7 @@ pub(super) const TABLE: &[Setting] = &[
     noop_setting("cluster-require-full-coverage", "no", AllowedValues::Flag)
         .read_elsewhere()
         .accepts_current_value(),
-    noop_setting("cluster-allow-reads-when-down", "no", AllowedValues::Flag),
+    flag!("cluster-allow-reads-when-down", cluster_allow_reads_when_down),
     noop_setting("cluster-allow-pubsubshard-when-down", "yes", AllowedValues::Flag),
     noop_setting("cluster-allow-replica-migration", "yes", AllowedValues::Flag)
         .read_elsewhere()

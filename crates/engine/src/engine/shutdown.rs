@@ -4,7 +4,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{ReplicaState, WritePause};
 use pycluster_server::persistence::disk::PageCachePolicy;
 use pycluster_server::persistence::snapshot::Purpose;
-use pycluster_server::replication::InSyncReplicas;
+use pycluster_server::replication::{InSyncReplicas, RemoteReplicas};
 use pycluster_server::server::snapshots::{begin_bgsave_as as begin_save_as, cancel_snapshot};
 use pycluster_system::clock::Now;
 
@@ -74,6 +74,21 @@ impl Engine {
         server.replication.in_sync = replicas;
         server.replication.acks_changed = true;
         self.reactor.waker().wake();
+        Ok(())
+    }
+
+    /// Sets the in-sync replicas on other hosts. Call only on a primary: empty sets release the waiting replies.
+    ///
+    /// # Errors
+    /// The engine is closed.
+    pub fn set_remote_replicas(&mut self, replicas: RemoteReplicas) -> Result<(), EngineError> {
+        self.ensure_open()?;
+        let replication = &mut self.core.server.replication;
+        if replication.remote != replicas {
+            replication.remote = replicas;
+            replication.acks_changed = true;
+            self.reactor.waker().wake();
+        }
         Ok(())
     }
 

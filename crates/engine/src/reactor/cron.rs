@@ -87,6 +87,7 @@ impl Reactor {
         if now_us.saturating_sub(self.ticker.clients_checked_us) >= regular_ms * 900 {
             self.ticker.clients_checked_us = now_us;
             core.replication_tick();
+            core.server.handle_lost_lease();
             Self::close_idle_clients(core);
             self.close_stalled_handshakes(core);
             core.server.tls.reload_if_changed(&core.server.config.tls, core.server.now.monotonic_us);

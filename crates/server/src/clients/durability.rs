@@ -40,6 +40,8 @@ impl UnconfirmedWrites {
 pub struct Durability {
     /// The number of replicas that must acknowledge the write.
     pub replicas: u8,
+    /// An in-sync replica on another host must acknowledge the write, for as long as there is one.
+    pub(crate) on_other_host: bool,
     /// The write must be fsynced to the AOF.
     pub(crate) on_disk: bool,
 }
@@ -48,7 +50,13 @@ impl Durability {
     /// Returns whether there is no requirement.
     #[inline]
     pub fn is_none(self) -> bool {
-        self.replicas == 0 && !self.on_disk
+        !self.needs_replicas() && !self.on_disk
+    }
+
+    /// Returns whether a replica must acknowledge the write.
+    #[inline]
+    pub(crate) fn needs_replicas(self) -> bool {
+        self.replicas > 0 || self.on_other_host
     }
 }
 
@@ -58,6 +66,7 @@ impl Durability {
 pub struct ReachedOffsets {
     /// The offsets acknowledged by the replicas, highest first.
     acknowledged: Vec<u64>,
+    on_other_host: u64,
     on_disk: u64,
     announced: u64,
     saved: u64,
@@ -68,7 +77,17 @@ impl ReachedOffsets {
     /// last announcement that the other nodes acknowledged.
     pub fn new(mut acknowledged: Vec<u64>, on_disk: u64, announced: u64) -> Self {
         acknowledged.sort_unstable_by(|one, other| other.cmp(one));
-        Self { acknowledged, on_disk, announced, saved: 0 }
+        Self { acknowledged, on_other_host: 0, on_disk, announced, saved: 0 }
+    }
+
+    /// Sets the offset that the replicas on other hosts have confirmed.
+    pub(crate) fn with_remote_offset(self, on_other_host: u64) -> Self {
+        Self { on_other_host, ..self }
+    }
+
+    /// Returns whether a replica on another host has confirmed the stream up to `offset`.
+    pub(crate) fn is_on_other_host(&self, offset: u64) -> bool {
+        self.on_other_host >= offset
     }
 
     /// Sets the sequence number of the last finished save.
@@ -95,6 +114,8 @@ impl ReachedOffsets {
             Some(last) => *self.acknowledged.get(last)?,
             None => u64::MAX,
         };
+        let replicated =
+            if durability.on_other_host { replicated.min(self.on_other_host) } else { replicated };
         Some(if durability.on_disk { replicated.min(self.on_disk) } else { replicated })
     }
 
@@ -121,7 +142,10 @@ mod tests {
             (1, true, 16, false),
         ] {
             assert_eq!(
-                offsets.satisfies(offset, ReleaseCondition::Durable(Durability { replicas, on_disk })),
+                offsets.satisfies(
+                    offset,
+                    ReleaseCondition::Durable(Durability { replicas, on_other_host: false, on_disk })
+                ),
                 reached,
                 "{replicas} {on_disk} {offset}"
             );

@@ -308,6 +308,8 @@ pub struct Session {
     /// The replication offset of the latest change revealed by the running request's reply, or 0 if the reply
     /// reveals no change.
     pub revealed_offset: u64,
+    /// The running request's reply waits for a replica on another host, whatever the settings.
+    pub awaits_remote_replica: bool,
     /// The client uses the memcached protocol and has not sent a request yet.
     pub is_before_first_request: bool,
     /// The key listing that the current request is producing.
@@ -356,6 +358,7 @@ impl Session {
             write_offset: 0,
             unconfirmed_writes: UnconfirmedWrites::None,
             revealed_offset: 0,
+            awaits_remote_replica: false,
             is_before_first_request: false,
             listing: None,
             buffers: ClientBufferUsage::default(),

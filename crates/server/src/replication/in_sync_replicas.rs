@@ -16,6 +16,22 @@ pub struct InSyncReplicas {
     pub next: Option<Vec<Vec<u8>>>,
 }
 
+/// The run ids of the in-sync replicas on other hosts. Empty on a standalone node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoteReplicas {
+    pub committed: Vec<Vec<u8>>,
+    /// The set that will replace `committed`. Until then, each set that is not empty must confirm a write.
+    pub next: Vec<Vec<u8>>,
+}
+
+impl RemoteReplicas {
+    /// Returns whether no write has to wait for another host.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.committed.is_empty() && self.next.is_empty()
+    }
+}
+
 fn acknowledged_offsets<'s>(
     replication: &'s Replication,
     clients: &'s Clients,
@@ -55,6 +71,23 @@ impl Replication {
                 .min(quorum_offset(count, acknowledged_offsets(self, clients, Some(next))))
         });
         joint_offsets.collect()
+    }
+
+    /// Returns the offset up to which a replica on another host has the stream, or `u64::MAX` if there is no such
+    /// replica to wait for.
+    pub(crate) fn remote_offset(&self, clients: &Clients) -> u64 {
+        let sets = [&self.remote.committed, &self.remote.next].into_iter().filter(|set| !set.is_empty());
+        let highest = sets.map(|set| acknowledged_offsets(self, clients, Some(set)).max().unwrap_or(0));
+        highest.min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether every in-sync replica has acknowledged the stream up to `offset`.
+    pub(crate) fn is_on_all_in_sync_replicas(&self, clients: &Clients, offset: u64) -> bool {
+        self.in_sync
+            .in_sync_set
+            .iter()
+            .chain([&self.remote.committed])
+            .all(|set| quorum_offset(set.len(), acknowledged_offsets(self, clients, Some(set))) >= offset)
     }
 
     /// Returns whether at least `count` of the replicas with these run ids have every confirmed write.

@@ -34,7 +34,7 @@ pub use extended_commands::{EXTENDED_COMMANDS_CAPABILITY, is_extended_command, p
 pub use full_sync::FullSyncError;
 pub(crate) use full_sync::{FullSync, free_in_background};
 pub use history::{History, new_replication_id};
-pub use in_sync_replicas::InSyncReplicas;
+pub use in_sync_replicas::{InSyncReplicas, RemoteReplicas};
 pub use log::{Log, ZERO_COPY_BYTES_MIN};
 pub(crate) use primary::retention_offset;
 pub use primary::update_unsent_bytes;

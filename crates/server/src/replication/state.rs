@@ -4,7 +4,7 @@ use super::backoff::FullSyncBackoff;
 use super::change_offsets::ChangeOffsets;
 use super::comparisons::Comparisons;
 use super::history::History;
-use super::in_sync_replicas::InSyncReplicas;
+use super::in_sync_replicas::{InSyncReplicas, RemoteReplicas};
 use super::primary::ReconnectHold;
 use super::progress::ReplicaProgress;
 use super::unapplied_command::UnappliedCommand;
@@ -67,6 +67,7 @@ pub struct Replication {
     pub progress: ReplicaProgress,
     /// The replicas whose acknowledgements confirm writes.
     pub in_sync: InSyncReplicas,
+    pub remote: RemoteReplicas,
     /// The stream offset at which `copies` was set. Earlier primaries may have confirmed everything up to it.
     pub in_sync_since_offset: u64,
     /// Clients blocked in WAIT or WAITAOF.
@@ -117,6 +118,7 @@ impl Replication {
             acks_changed: false,
             progress: ReplicaProgress::default(),
             in_sync: InSyncReplicas::default(),
+            remote: RemoteReplicas::default(),
             in_sync_since_offset: 0,
             waits: ReplicaWaits::default(),
             no_replicas_since_us: 0,

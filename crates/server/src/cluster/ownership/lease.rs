@@ -27,8 +27,10 @@ struct LeasePage {
     text_index: AtomicU64,
     /// How long after the expiry requests wait for a renewal.
     wait_ms: AtomicU64,
-    /// Includes the bus's statistics.
-    _unread: [AtomicU8; ERROR_TEXT_BYTES - 24],
+    _statistics: [AtomicU64; 6],
+    /// Not 0 if reads need the lease once it is lost.
+    covers_reads: AtomicU64,
+    _unused: [AtomicU8; ERROR_TEXT_BYTES - 80],
     /// The NUL-terminated error text that clients get while the lease is expired, double-buffered.
     texts: [[AtomicU8; ERROR_TEXT_BYTES]; 2],
 }
@@ -44,6 +46,8 @@ pub struct Lease {
     is_awaited: bool,
     /// A request or a reply may be waiting for a renewal.
     pub(crate) has_waiters: bool,
+    /// Whether the node refused reads at the last tick.
+    pub(crate) refused_reads: bool,
 }
 
 // SAFETY: only the page's atomics are accessed, which any thread may read, and this value owns the mapping.
@@ -97,6 +101,11 @@ impl Lease {
     /// Returns whether the lease has expired and requests no longer wait for it.
     pub fn is_lost(&self) -> bool {
         self.is_expired && !self.is_awaited
+    }
+
+    /// Returns whether the lease is lost in a cluster whose other hosts may serve this host's shards by now.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_lost() && self.page().is_some_and(|page| page.covers_reads.load(Relaxed) != 0)
     }
 
     /// Returns whether the lease had expired at the last [`Lease::refresh`]. If so, this host's primaries

@@ -40,6 +40,8 @@ pub struct Aof {
     fsync: FsyncPolicy,
     /// The stream offset up to which data has been passed to the writer thread.
     submitted_offset: u64,
+    /// The value of `submitted_offset` at the latest [`Aof::request_fsync`].
+    fsync_requested_offset: u64,
     /// The start of the current batch, in microseconds on the monotonic clock.
     batch_started_us: u64,
     /// True while fsync is suspended because a snapshot is being written (`no-appendfsync-on-rewrite`).
@@ -193,6 +195,15 @@ impl Aof {
         self.flush_to_writer(log);
         if let Some(threads) = &self.threads {
             threads.drain();
+        }
+    }
+
+    /// Starts an fsync of the whole stream, whatever `appendfsync` is. Does not wait for it.
+    pub(crate) fn request_fsync(&mut self, log: &Log) {
+        self.flush_to_writer(log);
+        let requested = std::mem::replace(&mut self.fsync_requested_offset, self.submitted_offset);
+        if self.is_enabled() && requested != self.submitted_offset {
+            self.send(WriterRequest::Drain(std::sync::mpsc::channel().0));
         }
     }
 

@@ -10,6 +10,7 @@ use pycluster_protocol::{BeginSearch, CommandSpec, FirstKey, Flags, for_each_key
 use pycluster_resp::Args;
 use pycluster_resp::memcached_binary::RequestId;
 use pycluster_resp::slot::{SlotIndex, key_slot};
+use pycluster_system::tcp_liveness::link_timeout;
 
 use crate::clients::{DeferredReply, Durability, ReleaseCondition, Session, UnconfirmedWrites, WritePause};
 use crate::replication::{ChangeOffsets, UNASSIGNED_OFFSET};
@@ -39,7 +40,8 @@ impl Server {
         request: RequestId,
     ) {
         let offset = std::mem::take(&mut session.revealed_offset);
-        let durability = self.durability_of(session);
+        let mut durability = self.durability_of(session);
+        durability.on_other_host |= std::mem::take(&mut session.awaits_remote_replica);
         if offset == UNASSIGNED_OFFSET && (durability.replicas == 0 || reply.is_none()) {
             session.unconfirmed_writes.record_write();
         }
@@ -62,20 +64,32 @@ impl Server {
         if !is_write && self.is_confirmed(offset, durability) {
             return;
         }
-        let timeout_us = self.config.ack_timeout_ms() as u64 * 1_000;
+        let timeout_us = match durability.replicas {
+            // Outlasts the removal of a silent replica from the in-sync set, which releases the reply.
+            0 => 2 * link_timeout().as_micros() as u64,
+            _ => self.config.ack_timeout_ms() as u64 * 1_000,
+        };
         let deadline_us = (self.now.monotonic_us + timeout_us).next_multiple_of(DEADLINE_STEP_US);
         let mark = DeferredReply {
             start: session.bytes_out + reply.start as u64,
             end: session.bytes_out + reply.end as u64,
             offset,
             condition: ReleaseCondition::Durable(durability),
-            deadline_us: (durability.replicas > 0).then_some(deadline_us),
+            deadline_us: durability.needs_replicas().then_some(deadline_us),
             is_write,
             is_one_reply: session.partial_reply.is_none() && session.listing.is_none(),
             request,
         };
         self.waiting.deferred.push(session, mark);
-        self.replication.acknowledgement_wanted |= durability.replicas > 0;
+        self.replication.acknowledgement_wanted |= durability.needs_replicas();
+    }
+
+    /// Makes the reply to the running request wait until an in-sync replica on another host has all changes so far.
+    /// Does nothing if there is no such replica.
+    pub fn await_remote_replica(&self, session: &mut Session) {
+        if !self.replication.remote.is_empty() && !self.replication.is_replica() {
+            (session.awaits_remote_replica, session.revealed_offset) = (true, UNASSIGNED_OFFSET);
+        }
     }
 
     /// Keeps the dependencies of a request that has to wait, so that they apply to its later reply.
@@ -226,7 +240,7 @@ impl Server {
     pub(super) fn configured_durability(&self) -> Durability {
         let replicas =
             if self.defers_read_replies() { self.config.replication.ack_replicas as u8 } else { 0 };
-        Durability { replicas, on_disk: self.persistence.aof.defers_replies() }
+        Durability { replicas, on_other_host: false, on_disk: self.persistence.aof.defers_replies() }
     }
 
     /// Returns the durability required by the settings or by the client (`CLIENT CONSISTENCY`).

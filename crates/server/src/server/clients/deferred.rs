@@ -95,12 +95,14 @@ impl Client {
         {
             expired += 1;
             let cause = match mark.condition {
-                ReleaseCondition::Durable(Durability { replicas: wanted, .. }) => {
+                ReleaseCondition::Durable(Durability { replicas: wanted, on_other_host, .. }) => {
                     let acknowledged_count = reached.replicas_acked_count(mark.offset);
                     Some(if acknowledged_count < usize::from(wanted) {
                         format!(
                             "is confirmed by {acknowledged_count} of {wanted} replicas within {timeout_ms} ms"
                         )
+                    } else if on_other_host && !reached.is_on_other_host(mark.offset) {
+                        "is not confirmed by a replica on another host".to_owned()
                     } else {
                         format!("is not fsynced to the append-only file within {timeout_ms} ms")
                     })
@@ -155,6 +157,7 @@ impl Server {
         let (confirmed, confirmed_durability) = self.waiting.deferred.confirmed;
         if offset <= confirmed
             && durability.replicas <= confirmed_durability.replicas
+            && durability.on_other_host <= confirmed_durability.on_other_host
             && durability.on_disk <= confirmed_durability.on_disk
         {
             return true;
@@ -169,6 +172,7 @@ impl Server {
         let (on_disk, confirmed_subscriptions) =
             (self.persistence.aof.durable_offset(), self.pubsub.announcements.acked_sequence());
         let reached = ReachedOffsets::new(acknowledged, on_disk, confirmed_subscriptions)
+            .with_remote_offset(self.replication.remote_offset(&self.clients))
             .with_last_save_seq(self.persistence.saves.ended_count);
         if self.defers_read_replies() {
             let durability = self.configured_durability();
@@ -211,6 +215,24 @@ impl Server {
                 if matches!(mark.condition, ReleaseCondition::Durable(durability) if is_unreachable(durability))
                 {
                     (mark.condition, mark.deadline_us) = (ReleaseCondition::Never, Some(now_us));
+                }
+            }
+        }
+        self.waiting.deferred.lower_deadline(Some(now_us));
+    }
+
+    /// Ends the waits for replicas on other hosts, which a host without a lease can neither reach nor remove from
+    /// the in-sync set.
+    pub(super) fn time_out_remote_waits(&mut self) {
+        let now_us = self.now.monotonic_us;
+        for key in &self.waiting.deferred.clients {
+            let Some(client) = self.clients.get_mut(*key) else { continue };
+            for mark in &mut client.session.deferred.marks {
+                if matches!(
+                    mark.condition,
+                    ReleaseCondition::Durable(Durability { replicas: 0, on_other_host: true, .. })
+                ) {
+                    mark.deadline_us = Some(now_us);
                 }
             }
         }

@@ -5,7 +5,7 @@
 //! only if this node cannot have been replaced meanwhile. Otherwise the connection closes, because the outcome of
 //! its writes is unknown.
 
-use pycluster_protocol::{CommandSpec, Flags};
+use pycluster_protocol::{CommandSpec, Flags, Group};
 use pycluster_store::keyspace::Keyspace;
 
 use crate::clients::{Client, Session, SessionFlags, WaitReason};
@@ -22,6 +22,34 @@ impl Server {
             || (self.defers_read_replies()
                 && flags.intersects(Flags::USES_DATA)
                 && !session.flags.contains(SessionFlags::READONLY))
+    }
+
+    /// Returns whether a primary refuses this read, because its host is cut off and the data may be outdated.
+    pub(super) fn refuses_stale_read(&self, session: &Session, spec: &CommandSpec, flags: Flags) -> bool {
+        // A script has passed this check as a whole, with the flags of its client.
+        self.refuses_reads()
+            && flags.intersects(Flags::USES_DATA)
+            && !session.flags.contains(SessionFlags::READONLY)
+            && !session.is_script
+            && !is_diagnostic(spec)
+    }
+
+    fn refuses_reads(&self) -> bool {
+        self.ownership.lease.is_cut_off()
+            && !self.config.cluster_allow_reads_when_down
+            && !self.replication.is_replica()
+    }
+
+    /// Notifies the clients that wait for other hosts, or that cache this node's data, that the lease is lost. Call on
+    /// each tick.
+    pub fn handle_lost_lease(&mut self) {
+        if self.ownership.lease.is_lost() {
+            self.time_out_remote_waits();
+        }
+        let refuses_reads = self.refuses_reads();
+        if !std::mem::replace(&mut self.ownership.lease.refused_reads, refuses_reads) && refuses_reads {
+            self.invalidate_all();
+        }
     }
 
     /// Pauses the client and returns true if its command needs the lease. Call only while the lease is awaited.
@@ -99,5 +127,14 @@ impl Server {
             }
         }
         keys.into_iter().for_each(|key| self.clients.schedule_processing(key));
+    }
+}
+
+/// Returns whether a command only describes the node's data, as `DBSIZE`, `SCAN` and `MEMORY USAGE` do.
+fn is_diagnostic(spec: &CommandSpec) -> bool {
+    match spec.group {
+        Group::Server | Group::Cluster => true,
+        Group::Generic | Group::Scripting => spec.key_specs.is_empty(),
+        _ => matches!(spec.name, "ft.info" | "ft._list"),
     }
 }

@@ -1,6 +1,7 @@
 //! Replication logic that spans subsystems: role changes, the backlog, heartbeats and the replication
 //! position.
 
+mod checkpoint;
 mod effects;
 mod position;
 mod primary;

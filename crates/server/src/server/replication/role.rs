@@ -6,7 +6,7 @@ use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 
 use crate::acl::superuser;
 use crate::changes::UnblockReason;
-use crate::clients::{ClientKey, Session, SessionFlags, WaitReason};
+use crate::clients::{ClientKey, Durability, Session, SessionFlags, WaitReason};
 use crate::replication::{
     FullSync, Handshake, History, INDEXING_OPTION, LinkState, Promotion, Replication, SyncCapacity, Upstream,
     new_replication_id, write_command,
@@ -47,7 +47,7 @@ impl Core {
             server.unblock_clients_on_demotion();
             server.discard_withheld_output();
             server.limit_fsync_waits();
-            server.fail_deferred_replies(|durability| durability.replicas > 0);
+            server.fail_deferred_replies(Durability::needs_replicas);
             // The writes that wait for this node's disk must now go to the new primary.
             server.waiting.pauses.wake_clients(&mut server.clients, &mut self.keyspace);
         }

@@ -2,7 +2,7 @@ use super::*;
 use crate::clients::DeferredReplies;
 
 const ONE_REPLICA_CONDITION: ReleaseCondition =
-    ReleaseCondition::Durable(Durability { replicas: 1, on_disk: false });
+    ReleaseCondition::Durable(Durability { replicas: 1, on_other_host: false, on_disk: false });
 
 fn deferred_reply(start: u64, end: u64, offset: u64, deadline_us: Option<u64>) -> DeferredReply {
     DeferredReply {

@@ -52,7 +52,7 @@ impl Server {
             self.check_aof_writable(spec, flags)?;
         }
         if needs_replication_check(self) {
-            replication::check_replication_state(self, session, flags)?;
+            replication::check_replication_state(self, session, spec, flags)?;
         }
         if self.now.monotonic_us < self.pubsub.moves.former_home_until_us {
             check_publisher_on_former_home(session, spec)?;

@@ -1,6 +1,6 @@
 //! Rejects commands based on the node's replication role and state.
 
-use pycluster_protocol::{CommandError, Flags};
+use pycluster_protocol::{CommandError, CommandSpec, Flags};
 
 use crate::clients::{Session, SessionFlags};
 use crate::replication::LinkState;
@@ -47,6 +47,7 @@ pub fn needs_replication_check(server: &Server) -> bool {
 pub(super) fn check_replication_state(
     server: &Server,
     session: &Session,
+    spec: &CommandSpec,
     flags: Flags,
 ) -> Result<(), CommandError> {
     let settings = &server.config.replication;
@@ -55,7 +56,9 @@ pub(super) fn check_replication_state(
         let lease = &server.ownership.lease;
         // A script that began under the lease cannot pause, so its reply waits for the renewal instead.
         let lacks_lease = if session.is_script { lease.is_lost() } else { lease.is_expired() };
-        if lacks_lease && server.needs_lease(session, flags) {
+        if lacks_lease
+            && (server.needs_lease(session, flags) || server.refuses_stale_read(session, spec, flags))
+        {
             return Err(lease.error());
         }
         let required_replicas = usize::try_from(settings.min_replicas_to_write).unwrap_or(usize::MAX);
