@@ -330,6 +330,12 @@ class Engine:
         Raises `EngineError` if the manifest is corrupt or lists a missing file.
         """
 
+    def assume_outdated_snapshot(self) -> None:
+        """Treat the snapshot of the startup load as possibly older than writes that clients have seen.
+
+        If that data becomes a primary's, the engine marks the entries of its write-behind journals.
+        """
+
     def assume_compressed_files(self) -> None:
         """Treat the files of the startup load as written with `value-compression`, although they do not
         record it.

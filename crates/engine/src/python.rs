@@ -91,6 +91,10 @@ impl Engine {
         self.core().load_rdb(&path).map_err(to_py_err)
     }
 
+    fn assume_outdated_snapshot(&mut self) {
+        self.core().assume_outdated_snapshot();
+    }
+
     fn assume_compressed_files(&mut self) {
         self.core().assume_compressed_files();
     }

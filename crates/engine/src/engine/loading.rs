@@ -54,6 +54,11 @@ impl Engine {
         self.core.server.persistence.loading.compression.is_assumed = true;
     }
 
+    /// Treats the snapshot of the startup load as possibly older than writes that clients have seen.
+    pub fn assume_outdated_snapshot(&mut self) {
+        self.core.keyspace.outdated_journals = Some(Vec::new());
+    }
+
     /// Returns whether the data files are being loaded. That excludes the snapshot of a full sync.
     pub fn is_loading(&self) -> bool {
         self.core.server.persistence.loading.is_active() && !self.core.server.replication.is_loading_snapshot

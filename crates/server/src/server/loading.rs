@@ -153,6 +153,9 @@ impl Core {
             Err(error) => loading.failure = Some(error),
         }
         self.server.update_effect_recording(&mut self.keyspace);
+        if !self.server.persistence.loading.is_active() {
+            self.server.mark_outdated_journals(&mut self.keyspace);
+        }
         false
     }
 }

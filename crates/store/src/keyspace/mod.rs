@@ -34,6 +34,7 @@ mod indexing;
 mod item;
 mod keys;
 mod memcached_state;
+mod outdated_journals;
 mod prefetch;
 mod protection;
 mod protection_state;
@@ -66,6 +67,7 @@ pub(crate) use item::ITEM_AUX_FIELD;
 pub use item::{CasGenerator, Item, ItemState};
 pub use keys::Keys;
 pub use memcached_state::encode_flush_record;
+pub use outdated_journals::OutdatedJournal;
 pub use prefetch::{CACHE_LINE_BYTES, prefetch};
 pub use restore_buffers::{RESTORE_BUFFERS_MAX, is_restore_buffer_key};
 #[cfg(test)]

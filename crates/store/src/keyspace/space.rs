@@ -15,6 +15,7 @@ use super::entry_table::EntryTable;
 use super::expiry_lag::LagHistogram;
 use super::hasher::KeyHasher;
 use super::item::{CasGenerator, Item};
+use super::outdated_journals::OutdatedJournal;
 use super::protection_state::Protection;
 use super::scheduled_flushes::ScheduledFlushes;
 use super::store::Store;
@@ -96,6 +97,8 @@ pub struct Keyspace {
     pub dialect: Dialect,
     /// The previous owner of the AOF that is being replayed.
     pub aof_owner: AofOwner,
+    /// The loaded journals that are still to be marked. `None` unless the loaded snapshot may be outdated.
+    pub outdated_journals: Option<Vec<OutdatedJournal>>,
     /// Lower bound on the next expiry time of any key or hash field.
     pub(super) earliest_expiry_ms: i64,
     /// The database and slot at which active expiry resumes.
@@ -133,6 +136,7 @@ impl Keyspace {
             search: Search::default(),
             dialect: Dialect::default(),
             aof_owner: AofOwner::default(),
+            outdated_journals: None,
             earliest_expiry_ms: NEVER_MS,
             expiry_position: (0, 0),
             local_expiry_position: (0, None),
@@ -144,6 +148,7 @@ impl Keyspace {
     pub fn clear_for_reload(&mut self) {
         self.clear_all();
         self.once = OnceTable::default();
+        self.outdated_journals = None;
         self.dialect = Dialect::default();
         self.search.take_catalog();
     }

@@ -3,6 +3,7 @@
 
 mod checkpoint;
 mod effects;
+mod outdated_journals;
 mod position;
 mod primary;
 mod resume;

@@ -99,6 +99,7 @@ impl Core {
         session.db = server.replication.upstream_db;
         if !full {
             server.reset_change_tracking();
+            self.keyspace.outdated_journals = None;
             let is_new_id = !replication_id.is_empty() && replication_id != server.replication.history.id;
             let is_pycluster = is_from_pycluster && self.keyspace.dialect == Dialect::Pycluster;
             let was_linked =
@@ -152,6 +153,7 @@ impl Server {
         keyspace.expiry_mode = self.expiry_mode();
         self.update_stream_enabled(keyspace);
         self.on_position_changed(keyspace);
+        self.mark_outdated_journals(keyspace);
         self.advance_subscription_moves(keyspace);
     }
 

@@ -44,6 +44,13 @@ impl LoadTarget for Keyspace {
         self
     }
 
+    #[inline]
+    fn on_key_loaded(&mut self, key: &LoadedKey<'_>) {
+        if self.outdated_journals.is_some() && key.type_name == "stream" {
+            self.record_loaded_stream(key.db, key.key);
+        }
+    }
+
     fn on_saved_index(&mut self, field: &[u8]) -> Result<(), &'static str> {
         self.search.load_saved(field)
     }
