@@ -369,6 +369,7 @@ class Member:
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.
         if is_primary:
+            self._engine.set_remote_replicas(me.remote_in_sync)
             self._replication.become_primary()
         if topology != self._topology:
             self._set_topology(topology)

@@ -339,7 +339,13 @@ fn replay(
             }
             let once = once_entry(core);
             let Core { keyspace, server, .. } = core;
-            let run = |call: &mut Call<'_>| replay_reply(call, request);
+            let run = |call: &mut Call<'_>| {
+                // The record does not show whether the script has called `server.await_replica`.
+                if invocation.entry.spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
+                    call.server.await_remote_replica(call.session);
+                }
+                replay_reply(call, request)
+            };
             execute_with(keyspace, server, session, reply, invocation.args, once, None, None, run)
         }
         Err(outcome) => outcome,
