@@ -239,7 +239,7 @@ class CallKeys:
     def _check_supplied(self) -> None:
         """Raise UsageError if a key or a template could get another value than the function does."""
         if names := [name for name in self._inputs if name in self._supplied]:
-            raise self._supplied_error(f"another decorator supplies {' and '.join(names)}")
+            raise self._supplied_error(f"another decorator may supply {' and '.join(names)}")
 
     def _supplied_error(self, cause: str) -> UsageError:
         return UsageError(

@@ -1,38 +1,33 @@
 """Finds the parameters whose values come from a wrapper, so that a call's arguments do not identify them."""
 
-import dis
 import functools
 import inspect
 import itertools
+import sys
 import types
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pycluster.client.patterns.cache.arguments import is_same_value
+from pycluster.client.patterns.cache.bytecode import Operation, changes_dict, statements_of
 from pycluster.client.patterns.cache.naming import TRANSPARENT_PACKAGES, contents_of, package_of, signature_of
-from pycluster.client.patterns.cache.wrappers import variables_of, wrappers_of
+from pycluster.client.patterns.cache.wrappers import wrappers_of
 
-_STATEMENT_ENDS: Final = ("STORE", "POP_TOP", "RETURN_VALUE", "RAISE_VARARGS")
-_INSIDE_EXPRESSION: Final = ("NOT_TAKEN", "FOR_ITER", "POP_ITER", "SWAP")
-"""These precede the ``POP_TOP`` of ``a or b``, and the stores of a comprehension."""
 _FALLBACKS: Final = ("COPY", "POP_JUMP_IF_NONE", "POP_JUMP_IF_NOT_NONE")
 """These follow ``a`` in ``a or b`` and in ``b if a is None else a``."""
-
-
-class _Operation(NamedTuple):
-    """An instruction. The opnames ``LOAD`` and ``STORE`` stand for every access to a variable."""
-
-    opname: str
-    value: Any
+_BOUND_ARGUMENTS: Final = (("LOAD_ATTR", "arguments"), ("LOAD_ATTR", "kwargs"))
+_ITERATIONS: Final = (("GET_ITER", 0), ("LOAD_ATTR", "items"), ("LOAD_ATTR", "keys"))
+_COPIES: Final = ("dict", "copy", "deepcopy")
+_HELPER_DEPTH_MAX: Final = 3
 
 
 def supplied_parameters(function: Any) -> set[str]:
-    """Return the parameters for which a wrapper passes a value or a default of its own."""
+    """Return the parameters for which a wrapper may pass a value or a default of its own."""
     found = set[str]()
     is_partial = isinstance(function, functools.partial) and not hasattr(function, "__wrapped__")
     bound = function.keywords if is_partial else ()  # every call passes these, so they need no default
     for wrapper, wrapped in wrappers_of(function):
-        inner = signature_of(wrapped).parameters
+        inner, instance = signature_of(wrapped).parameters, wrapper
         if isinstance(wrapper, functools.partial):
             found.update(wrapper.keywords.keys() - bound)
             continue
@@ -46,7 +41,7 @@ def supplied_parameters(function: Any) -> set[str]:
             continue
         found.update(name for name in _other_defaults(own, inner) if name not in bound)
         if package_of(wrapper) not in TRANSPARENT_PACKAGES:
-            found.update(_WrapperCode(wrapper, wrapped, own, inner).supplied())
+            found.update(_WrapperCode(wrapper, wrapped, own, inner, instance).supplied())
     return found
 
 
@@ -70,15 +65,17 @@ class _WrapperCode:
         wrapped: Any,
         own: Sequence[inspect.Parameter],
         inner: Mapping[str, inspect.Parameter],
+        instance: Any = None,
     ) -> None:
-        code = wrapper.__code__
+        code, self._wrapped = wrapper.__code__, wrapped
         captured = dict(zip(code.co_freevars, map(contents_of, wrapper.__closure__ or ()), strict=True))
         self._values = wrapper.__globals__ | dict.fromkeys(code.co_varnames + code.co_cellvars) | captured
+        self._values["self"] = captured.get("self", instance)
         self._aliases = {name for name, value in captured.items() if value is wrapped}
         self._own, self._inner = {one.name: one for one in own}, inner
-        self._statements = list(_statements_of(code))
+        self._statements = list(statements_of(code))
 
-    def supplied(self) -> Iterator[str]:
+    def supplied(self, depth: int = 0) -> Iterator[str]:
         """Yield the parameters that the wrapper adds to its call, or to a dict that the call unpacks."""
         calls = list(filter(self._is_call, self._statements))
         dicts = {name for name, one in self._own.items() if one.kind is one.VAR_KEYWORD}
@@ -95,7 +92,7 @@ class _WrapperCode:
         for statement in self._statements:
             if statement[-1].opname == "STORE" and statement[-1].value in optional:
                 yield statement[-1].value
-            is_write = _changes_dict(statement, dicts)
+            is_write = changes_dict(statement, dicts)
             if is_write or statement in calls:
                 has_keywords = (
                     is_write
@@ -104,8 +101,105 @@ class _WrapperCode:
                 )
                 for name in self._names(statement):
                     yield from [name] if name in self._inner or not has_keywords else rest
+                if self._has_unknown_keywords(statement, dicts, is_write=is_write):
+                    yield from self._inner
+            yield from self._supplied_by_helpers(statement, dicts, depth)
 
-    def _is_call(self, statement: Sequence[_Operation]) -> bool:
+    def _has_unknown_keywords(
+        self, statement: Sequence[Operation], dicts: set[str], *, is_write: bool
+    ) -> bool:
+        """Return whether a call, or a write to its keywords, has names that only running it would show."""
+        loaded = {one.value for one in statement if one.opname == "LOAD"}
+        if not is_write and loaded.isdisjoint({*self._aliases, *self._own, *dicts}):
+            return False
+        for at, one in enumerate(statement):
+            is_source = one.opname.startswith("DICT_") or (one.opname == "STORE" and one.value in dicts)
+            if is_source and not self._is_known_dict(statement[:at], dicts):
+                return True
+            if is_write and one == ("LOAD_ATTR", "setdefault"):
+                return not self._is_known_name(statement[at + 1], dicts)
+        if is_write and statement[-1].opname == "STORE_SUBSCR":
+            return not self._is_known_name(statement[-2], dicts)
+        is_update = is_write and ("LOAD_ATTR", "update") in statement and statement[-2] == ("CALL", 1)
+        return is_update and not self._is_known_dict(statement[:-2], dicts)
+
+    def _is_known_dict(self, expression: Sequence[Operation], dicts: set[str]) -> bool:
+        """Return whether the expression that ends here is a literal, or has only the keys of known dicts."""
+        if not expression:
+            return False
+        *before, last = expression
+        if last.opname == "LOAD":
+            value = self._values.get(last.value)
+            return last.value in dicts if value is None else type(value) is dict and bool(value)
+        if (
+            last.opname == "BINARY_OP"
+        ):  # in `a | b`, one side must be a literal and the other a known variable
+            if before[-1].opname == "LOAD":
+                return self._is_known_dict(before, dicts) and self._is_known_dict(before[:-1], dicts)
+            return before[-1].opname == "BUILD_MAP" and any(("LOAD", name) in before for name in dicts)
+        if last == ("CALL", 0):
+            return before[-1].value in _COPIES
+        if last == ("CALL", 1):
+            return before[-2].value in _COPIES and self._is_known_dict(before, dicts)
+        if last.opname.startswith("CALL"):
+            return ("LOAD", "dict") in before
+        if last.opname in ("POP_ITER", "SWAP", "STORE"):  # a comprehension
+            return self._iterates(dicts)
+        return last.opname in ("BUILD_MAP", "DICT_UPDATE") or last in _BOUND_ARGUMENTS
+
+    def _is_known_name(self, key: Operation, dicts: set[str]) -> bool:
+        """Return whether a key is a constant, or may be one that the dict already has."""
+        value = self._values.get(key.value) if key.opname == "LOAD" else key.value
+        if key.opname in ("LOAD", "LOAD_CONST") and type(value) is str:
+            return True
+        return self._iterates(dicts)
+
+    def _iterates(self, dicts: set[str]) -> bool:
+        """Return whether the wrapper loops over one of the variables in ``dicts``."""
+        return any(
+            one.opname in ("LOAD", "LOAD_ATTR") and one.value in dicts and following in _ITERATIONS
+            for one, following in itertools.pairwise(itertools.chain.from_iterable(self._statements))
+        )
+
+    def _supplied_by_helpers(
+        self, statement: Sequence[Operation], dicts: set[str], depth: int
+    ) -> Iterator[str]:
+        """Yield what is supplied by a function to which the statement passes the keywords or the call."""
+        passed = {
+            one.value
+            for one, following in itertools.pairwise(statement)
+            if one.opname == "LOAD" and not following.opname.startswith(("DICT_", "LOAD_ATTR", "PUSH_NULL"))
+        }
+        has_call = not passed.isdisjoint(self._aliases)
+        if depth >= _HELPER_DEPTH_MAX or not (has_call or passed & dicts):
+            return
+        for helper in self._helpers(statement):
+            own = list(signature_of(helper, follow_wrapped=False).parameters.values())
+            code, names = _WrapperCode(helper, self._wrapped, own, self._inner), {one.name for one in own}
+            if has_call:
+                yield from code.supplied(depth + 1)
+            for inside in code._statements if passed & dicts else ():
+                if inside[-1].opname != "STORE" and changes_dict(inside, names):
+                    is_unknown = code._has_unknown_keywords(inside, names, is_write=True)
+                    yield from self._inner if is_unknown else code._names(inside)
+                yield from code._supplied_by_helpers(inside, names, depth + 1)
+
+    def _helpers(self, statement: Sequence[Operation]) -> Iterator[types.FunctionType]:
+        """Yield the functions outside the standard library that a statement names."""
+        value: Any = None
+        for one in statement:
+            if one.opname == "LOAD_ATTR":
+                value = inspect.getattr_static(value, one.value, None)
+            else:
+                value = self._values.get(one.value) if one.opname == "LOAD" else None
+            function = (
+                value.__func__ if type(value) in (staticmethod, classmethod, types.MethodType) else value
+            )
+            is_other = type(function) is types.FunctionType and function is not self._wrapped
+            if is_other and package_of(function) not in {*sys.stdlib_module_names, *TRANSPARENT_PACKAGES}:
+                yield function
+
+    def _is_call(self, statement: Sequence[Operation]) -> bool:
         if not self._aliases:  # the function is an attribute or an argument
             return any(one.opname in ("DICT_MERGE", "RETURN_VALUE") for one in statement)
         return any(
@@ -113,7 +207,7 @@ class _WrapperCode:
             for one, following in itertools.pairwise(statement)
         )
 
-    def _positional(self, call: Sequence[_Operation]) -> Iterator[str]:
+    def _positional(self, call: Sequence[Operation]) -> Iterator[str]:
         """Yield the parameters that get ``x`` in ``function(x, *args)`` or ``function(*args, x)``."""
         inner = [name for name, one in self._inner.items() if one.kind < one.VAR_POSITIONAL]
         named = [name for name, one in self._own.items() if one.kind < one.VAR_POSITIONAL]
@@ -131,9 +225,9 @@ class _WrapperCode:
         if count > len(named):
             yield from (name for name in inner[:count] if name not in named)
 
-    def _names(self, statement: Sequence[_Operation]) -> Iterator[str]:
+    def _names(self, statement: Sequence[Operation]) -> Iterator[str]:
         """Yield a statement's keywords and strings, unless it only reads them or passes them on."""
-        padded = [_Operation("", None), *statement, _Operation("", None), _Operation("", None)]
+        padded = [Operation("", None), *statement, Operation("", None), Operation("", None)]
         for before, one, after, later in zip(padded, statement, padded[2:], padded[3:], strict=False):
             if one.opname not in ("LOAD", "LOAD_CONST") or later.opname == "CONTAINS_OP":
                 continue
@@ -144,41 +238,3 @@ class _WrapperCode:
             for name in value if is_unpacked or after.opname == "CALL_KW" else [value]:
                 if type(name) is str and not (name in self._own and ("LOAD", name) in statement):
                     yield name
-
-
-def _changes_dict(statement: Sequence[_Operation], dicts: set[str]) -> bool:
-    """Return whether a statement assigns or updates one of the variables in ``dicts``."""
-    for at, one in enumerate(statement):
-        if one.opname in ("LOAD", "LOAD_ATTR", "STORE") and one.value in dicts:
-            rest = statement[at + 1 :]
-            if (
-                one.opname == "STORE"
-                or rest[0] in (("LOAD_ATTR", "update"), ("LOAD_ATTR", "setdefault"))
-                or [later.opname for later in rest[1:]] == ["STORE_SUBSCR"]
-            ):
-                return True
-    return False
-
-
-def _statements_of(code: types.CodeType) -> Iterator[list[_Operation]]:
-    """Split code, including nested functions, into statements. A condition joins the next statement."""
-    statement = list[_Operation]()
-    for one in itertools.chain.from_iterable(map(_operations_of, dis.get_instructions(code))):
-        is_inside = bool(statement) and statement[-1].opname in _INSIDE_EXPRESSION
-        statement.append(one)
-        if one.opname.startswith(_STATEMENT_ENDS) and not is_inside:
-            yield statement
-            statement = []
-        elif isinstance(one.value, types.CodeType):
-            yield from _statements_of(one.value)
-
-
-def _operations_of(instruction: dis.Instruction) -> list[_Operation]:
-    opname = instruction.opname
-    if opname == "LOAD_GLOBAL":
-        return [_Operation("LOAD", instruction.argval)]
-    kinds = [word for word in opname.split("_") if word in ("LOAD", "STORE")]
-    if kinds and (names := variables_of(instruction)):  # one instruction can access two variables
-        return [_Operation(kind, name) for kind, name in zip(kinds, names, strict=False)]
-    value = instruction.argrepr if opname == "BINARY_OP" else instruction.argval
-    return [] if opname == "EXTENDED_ARG" else [_Operation(opname, value)]

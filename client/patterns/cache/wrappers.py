@@ -12,6 +12,7 @@ import types
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from pycluster.client.patterns.cache.bytecode import variables_of
 from pycluster.client.patterns.cache.naming import TRANSPARENT_PACKAGES, contents_of, package_of, signature_of
 
 _LRU_CACHE: Final = type(functools.cache(int))
@@ -21,7 +22,7 @@ _AFTER_POSITIONAL: Final = frozenset({"BUILD_MAP", "PUSH_NULL", "CALL", "CALL_FU
 
 
 class Positions(enum.IntEnum):
-    """What wrappers do with positional arguments, from the safest to the least safe."""
+    """The treatment of positional arguments by wrappers, from the safest to the least safe."""
 
     KEPT = enum.auto()
     """There is no wrapper, or it calls the function with its own positional arguments."""
@@ -115,10 +116,3 @@ def _read_call(instructions: Sequence[dis.Instruction], own: tuple[str, ...]) ->
     if names == own and one.opname == "LOAD_CONST" and isinstance(one.argval, str):
         return Positions.EXTENDED
     return Positions.KEPT if names == own and one.opname in _AFTER_POSITIONAL else Positions.UNKNOWN
-
-
-def variables_of(instruction: dis.Instruction) -> tuple[str, ...]:
-    """Return the local and captured variables that an instruction accesses."""
-    if instruction.opcode not in dis.haslocal and instruction.opcode not in dis.hasfree:
-        return ()
-    return instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)

@@ -238,7 +238,7 @@ def test_wrapper_with_another_default_is_refused_if_the_key_uses_the_parameter()
     wrappers: list[Any] = [lambda tenant, page=2: items(tenant, page), lambda t, p=2: items(t, p), setting]
     for wrapper in map(functools.wraps(items), [*wrappers, functools.partial(items, page=2)]):
         for template, tags in ((None, []), ("{tenant}:{page}", []), ("{tenant}", ["{page}"])):
-            with pytest.raises(UsageError, match="supplies page; put `cached` below"):
+            with pytest.raises(UsageError, match="may supply page; put `cached` below"):
                 CallKeys(forwarding(wrapper), template, tags)
         assert CallKeys(wrapper, "{tenant}", ()).key((7,), {}) == "7"
     same = functools.wraps(items)(lambda tenant, page=1: items(tenant, page))
