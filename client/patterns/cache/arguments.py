@@ -101,6 +101,12 @@ def is_scalar(kind: type) -> bool:
     )
 
 
+def is_scalar_value(value: object) -> bool:
+    """Return whether the class of a value :func:`is_scalar`."""
+    kind: type = type(value)
+    return is_scalar(kind)
+
+
 def enum_repr(member: enum.Enum) -> str:
     """Return the ``repr`` of an enum's member, without the parts that depend on the process."""
     text, value = repr(member), member._value_

@@ -343,6 +343,33 @@ def test_reassigned_variable_changes_the_variant_unless_the_function_assigns_it(
     assert identity(cached) == first
 
 
+def with_late_settings(initial: dict[str, Any], later: dict[str, Any]) -> tuple[Any, dict[str, Any]]:
+    settings = dict(initial)
+
+    @Cache(Cluster()).cached(1)
+    def price(number: int) -> Any:
+        return number * settings["rate"]
+
+    settings.update(later)
+    return price, settings
+
+
+@pytest.mark.parametrize("initial", [{}, {"rate": 0}])
+def test_contents_that_a_collection_gains_before_the_first_call_are_part_of_the_variant(initial: Any) -> None:
+    one, same, other = (identity(with_late_settings(initial, {"rate": rate})[0]) for rate in (1, 1, 2))
+    assert one == same != other
+    assert one[0] == other[0]
+    with pytest.raises(UsageError, match="depends on settings"):
+        identity(with_late_settings(initial, {"rate": SHOP})[0])
+
+
+def test_captured_collection_may_change_after_the_first_call() -> None:
+    price, settings = with_late_settings({}, {"rate": 1})
+    first = identity(price)
+    settings["calls"] = 1
+    assert identity(price) == first
+
+
 class Scale:
     def __init__(self, function: Any, factor: Any) -> None:
         functools.update_wrapper(self, function)
