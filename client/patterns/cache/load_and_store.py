@@ -116,6 +116,7 @@ class LoadAndStore(Lookup):
             ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
             # The encoding belongs to the load, because it can evaluate a lazy query.
             with Recording(tracker, subscription, ttl_ms, name, request.key, self.new_runner()) as recording:
+                recording.arguments = request.scalar_arguments
                 result, entry, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
             if entry is None or flight.is_private:
                 return result, entry, fresh_ms

@@ -90,6 +90,7 @@ class CacheRequest:
         loader_name: The name of the loader, for warnings and events.
         counts: The counters of the loader's function.
         passed_databases: The databases that the call's arguments connect to, if it has dependencies.
+        scalar_arguments: The call's scalar arguments, if its dependencies are automatic.
         is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
     """
@@ -109,6 +110,7 @@ class CacheRequest:
     counts: CacheCounters = UNDECORATED_COUNTS
     is_superseded: bool = False
     passed_databases: tuple[str, ...] = ()
+    scalar_arguments: tuple[object, ...] = ()
 
     @property
     def failure_variant(self) -> bytes:
@@ -312,6 +314,7 @@ class Lookup:
             request.results,
             databases=request.databases,
             source=request.source,
+            scalar_arguments=request.scalar_arguments,
             loader_name=request.loader_name,
             counts=request.counts,
         )

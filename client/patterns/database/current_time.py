@@ -1,6 +1,7 @@
 """Detects a query that contains the current time.
 
-A time from after the start of a load cannot be one of its arguments. A truncated time can, so it is accepted.
+A time from after the start of a load cannot be one of its arguments. A time that is rounded to a second or a
+millisecond can, so it counts unless the key or an argument has it.
 """
 
 import contextlib
@@ -8,7 +9,7 @@ import datetime
 import re
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from pycluster.client.patterns.freshness.loads import Load
 
@@ -22,34 +23,51 @@ _UNIX_TIME_MIN: Final = 10**9
 _UNIX_TIME_MAX: Final = 10**19
 
 
+class _Reading(NamedTuple):
+    """A time that a value can stand for, and the interval to which the value may have been rounded."""
+
+    age_s: float
+    resolution_s: float
+
+
 def reject_current_time(loads: Sequence[Load], sql: object, values: Iterable[object]) -> None:
     """Reject each load that was running at a time that is in the query's text or parameters."""
     now, now_ns = datetime.datetime.now(datetime.UTC), time.monotonic_ns()
     text = sql.decode("latin-1") if isinstance(sql, bytes) else sql
-    ages_s = [age_s for value in (text, *values) for age_s in _ages_s(value, now) if age_s >= 0]
+    readings = [one for value in (text, *values) for one in _readings(value, now)]
     for load in loads:
-        if ages_s and min(ages_s) <= (now_ns - load.started_ns) / 1e9:
+        elapsed_s = (now_ns - load.started_ns) / 1e9
+        current = {
+            age_s
+            for age_s, resolution_s in readings
+            if -resolution_s / 2 <= age_s <= elapsed_s + resolution_s
+        }
+        given = (one.age_s for value in (load.key, *load.arguments) for one in _readings(value, now))
+        if current and current.difference(given):
             load.reject(
                 "it passes the current time to a query, so it can change without a commit; pass a rounded "
                 "time as an argument, or declare its rows with `db.rows` and use a short TTL"
             )
 
 
-def _ages_s(value: object, now: datetime.datetime) -> Iterator[float]:
-    """Yield the age of each time that a value can stand for. A naive time is in UTC or the local zone."""
+def _readings(value: object, now: datetime.datetime) -> Iterator[_Reading]:
+    """Yield each time that a value can stand for. A naive time is in UTC or the local zone."""
     match value:
         case int() | float() if _UNIX_TIME_MIN < value < _UNIX_TIME_MAX:
-            yield from (now.timestamp() - value / units for units in _UNITS_PER_SECOND)
+            for units in _UNITS_PER_SECOND:
+                with contextlib.suppress(ValueError, OverflowError, OSError):  # not a time in this unit
+                    yield from _readings(datetime.datetime.fromtimestamp(value / units, datetime.UTC), now)
         case str():
             for timestamp, number in _FIND_TIMES(value):
                 with contextlib.suppress(ValueError):  # not a valid date, so not the current one
                     parsed = datetime.datetime.fromisoformat(timestamp) if timestamp else float(number)
-                    yield from _ages_s(parsed, now)
-        case datetime.datetime() if value.utcoffset() is not None:
-            yield (now - value).total_seconds()
+                    yield from _readings(parsed, now)
         case datetime.datetime():
-            for clock in (now, now.astimezone()):
-                yield (clock.replace(tzinfo=None) - value).total_seconds()
+            is_aware, fraction = value.utcoffset() is not None, value.microsecond
+            resolution_s = 1 if not fraction else 1e-3 if not fraction % 1_000 else 2e-6
+            for clock in (now,) if is_aware else (now, now.astimezone()):
+                age = (clock if is_aware else clock.replace(tzinfo=None)) - value
+                yield _Reading(age.total_seconds(), resolution_s)
         case datetime.time():
             for day in {now.date(), now.astimezone(value.tzinfo).date()}:
-                yield from _ages_s(datetime.datetime.combine(day, value), now)
+                yield from _readings(datetime.datetime.combine(day, value), now)

@@ -43,6 +43,7 @@ class Load:
         key: The full key of the value.
 
     Attributes:
+        arguments: The arguments of the cached call, if the dependencies are automatic.
         trackers: The databases whose tables the stored value will depend on.
         translated_schemas: The schemas that SQLAlchemy's ``schema_translate_map`` has put into queries.
         started_ns: The start, on the monotonic clock.
@@ -64,6 +65,7 @@ class Load:
         self, names: Iterable[str] = (), name: str = "", declared: Sequence[Dependency] = (), key: str = ""
     ) -> None:
         self.name, self.declared, self.key = name, declared, key
+        self.arguments: Sequence[object] = ()
         self.trackers = {one.tracker for one in declared}
         self.translated_schemas: set[str] = set()
         self.tables: dict[str, set[str]] = {name: set() for name in names}
