@@ -70,6 +70,18 @@ IS_CITUS_TABLE_SQL: Final = """(
         SELECT FROM pg_trigger WHERE tgrelid = {oid}
           AND (SELECT proname FROM pg_proc WHERE oid = tgfoid) = 'citus_truncate_trigger'))"""
 
+# The candidates come from small catalogs, so that a heartbeat does not scan `pg_class`.
+TENANT_RELATIONS_SQL: Final = """
+    SELECT DISTINCT relname FROM pg_class c
+    WHERE oid = ANY (ARRAY(
+        SELECT ev_class FROM pg_rewrite WHERE ev_class >= 16384 AND ev_type = '1'
+        UNION ALL SELECT inhrelid FROM pg_inherits UNION ALL SELECT ftrelid FROM pg_foreign_table))
+      AND relkind IN ('r', 'p', 'v', 'm', 'f') AND relpersistence <> 't'
+      AND (SELECT true FROM pg_class other
+           WHERE other.relname = c.relname AND other.oid <> c.oid AND other.oid >= 16384
+             AND other.relkind IN ('r', 'p', 'v', 'm', 'f') AND other.relpersistence <> 't' LIMIT 1)"""
+"""Selects the names for `Subscription.tenant_relations`."""
+
 # `to_jsonb` reads the catalog columns that older versions lack.
 _RELATION_SQL: Final = f"""
 SELECT json_build_object(
@@ -161,6 +173,7 @@ SELECT json_build_object(
         WHERE c.oid IN (SELECT oid FROM members)
         ORDER BY c.oid),
     'published_implicitly', ARRAY(SELECT oid::int8 FROM published WHERE is_implicit),
+    'tenant_relations', ARRAY({TENANT_RELATIONS_SQL}),
     'has_other_publications', EXISTS (SELECT FROM pg_publication WHERE pubname <> '{PUBLICATION}'))
 """
 
@@ -249,6 +262,7 @@ class Catalog:
         relations: All of those relations, and the other tables of the publication.
         published_implicitly: The relations that the publication has through a parent, a schema or
             `FOR ALL TABLES`. The follower itself adds none of those.
+        tenant_relations: The names for `Subscription.tenant_relations`.
     """
 
     server: Server
@@ -259,6 +273,7 @@ class Catalog:
     columns: Mapping[str, Mapping[str, Column]]
     relations: list[Relation]
     published_implicitly: frozenset[int]
+    tenant_relations: frozenset[str]
 
 
 def read_catalog(connection: Connection, scope: Scope) -> Catalog:
@@ -283,6 +298,7 @@ def read_catalog(connection: Connection, scope: Scope) -> Catalog:
         },
         relations=list(relations.values()),
         published_implicitly=frozenset(fields["published_implicitly"]),
+        tenant_relations=frozenset(fields["tenant_relations"]),
     )
 
 

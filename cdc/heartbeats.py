@@ -10,7 +10,13 @@ from typing import Final
 
 import attrs
 
-from pycluster.cdc.catalog import IS_CITUS_TABLE_SQL, TREE_SQL, adapt_to_server, encode_scope
+from pycluster.cdc.catalog import (
+    IS_CITUS_TABLE_SQL,
+    TENANT_RELATIONS_SQL,
+    TREE_SQL,
+    adapt_to_server,
+    encode_scope,
+)
 from pycluster.cdc.connection import Connection
 from pycluster.cdc.errors import SchemaChangedError
 from pycluster.cdc.options import Scope
@@ -51,6 +57,8 @@ _HEARTBEAT_SQL: Final = f"""{TREE_SQL}, versions AS (
     FROM pg_class
     WHERE relname = ANY (ARRAY(SELECT (SELECT relname FROM pg_class WHERE oid = tree.oid) FROM tree))
       AND relpersistence <> 't'
+    UNION ALL
+    SELECT '', relname::text FROM ({TENANT_RELATIONS_SQL}) AS repeated
     UNION ALL
     SELECT '', concat_ws(' ', (SELECT version FROM publication), current_setting('synchronous_standby_names'))
 )

@@ -106,7 +106,10 @@ class PublicationMaintainer:
             return  # a table is locked, and a subscription without it would discard all cached values
         if not plan.is_usable:
             self._restart_reason = "no table can be followed any more"
-        elif not current.names == plan.names == plan.covered_by(current):
+        elif (
+            not current.names == plan.names == plan.covered_by(current)
+            or plan.catalog.tenant_relations != current.catalog.tenant_relations
+        ):
             try:
                 self._create_stream(control, plan)
             except FollowerError as exc:  # the server may have no second slot or WAL sender

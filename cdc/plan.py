@@ -10,7 +10,7 @@ from pycluster.cdc.catalog import PUBLICATION, Catalog, Column, Relation
 from pycluster.cdc.connection import APPLICATION_NAME
 from pycluster.cdc.options import Scope
 from pycluster.client.patterns.freshness.column_values import Kind
-from pycluster.client.patterns.freshness.subscription import DEFINITIONS, FollowedTable
+from pycluster.client.patterns.freshness.subscription import DEFINITIONS, TENANT_RELATIONS, FollowedTable
 
 _KINDS: Final = {
     **dict.fromkeys(("int2", "int4", "int8"), Kind.INTEGER),
@@ -98,8 +98,13 @@ class Plan:
 
     @property
     def subscribed_tables(self) -> tuple[FollowedTable, ...]:
-        """The tables that clients may depend on. They include `DEFINITIONS` if a schema is followed."""
-        return (*self.tables.values(), *([FollowedTable(DEFINITIONS, {})] if self.scope.schemas else []))
+        """The tables that clients may depend on, with the entries `DEFINITIONS` and `TENANT_RELATIONS`."""
+        tables = list(self.tables.values())
+        if self.scope.schemas:
+            tables.append(FollowedTable(DEFINITIONS, {}))
+        if names := self.catalog.tenant_relations:
+            tables.append(FollowedTable(TENANT_RELATIONS, dict.fromkeys(sorted(names), Kind.TEXT)))
+        return tuple(tables)
 
     def covered_by(self, earlier: Plan) -> set[str]:
         """Return the names of the tables whose changes a stream with the `earlier` plan delivers in full.

@@ -264,6 +264,8 @@ class Publisher:
 def _extends(new: Subscription, old: Subscription) -> bool:
     """Return whether `new` has all tags of `old`, and its table names have kept their meaning."""
     tables = new.tables_by_name
+    if not {*new.tenant_relations, *new.repeated_names} <= {*old.tenant_relations, *old.repeated_names}:
+        return False  # a value may have been stored although its key does not identify the tenant
     return (new.ambiguous_names - old.ambiguous_names).isdisjoint(old.tables_by_name) and all(
         name in tables
         and tables[name].name == one.name

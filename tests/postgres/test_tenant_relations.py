@@ -1,7 +1,11 @@
 """The key must identify the tenant of a name that is a view or a partition in some schema."""
 
+import contextlib
+
+import psycopg
 import pytest
 from support.cached_reads import MAX_LAG_S, CountedReads
+from support.waiting import wait_until
 
 from pycluster.client.patterns import Database
 
@@ -17,6 +21,8 @@ CREATE TABLE beta.part PARTITION OF root FOR VALUES IN ('beta');
 INSERT INTO root TABLE shared;
 CREATE TABLE tenant.mixed (name text PRIMARY KEY); INSERT INTO tenant.mixed VALUES ('tenant');
 CREATE VIEW acme.mixed AS TABLE acme.own;
+CREATE FUNCTION public.dynamic() RETURNS SETOF text LANGUAGE plpgsql
+    AS $$ BEGIN RETURN QUERY EXECUTE format('TABLE %I', 'own'); END $$;
 """
 CASES = [("own", "acme", "beta"), ("part", "acme", "beta"), ("mixed", "acme", "tenant")]
 
@@ -24,8 +30,14 @@ CASES = [("own", "acme", "beta"), ("part", "acme", "beta"), ("mixed", "acme", "t
 @pytest.fixture(scope="module")
 def db(module_shop):
     module_shop.write(TENANTS_SQL)
-    name = module_shop.database.name
-    return Database(module_shop.cache, name, max_lag=MAX_LAG_S)
+    db = Database(module_shop.cache, module_shop.database.name, max_lag=MAX_LAG_S)
+
+    def is_listed():
+        db.sync()
+        return set(db._tracker.subscription.tenant_relations) == {"own", "part", "mixed"}
+
+    wait_until(is_listed, "the follower to list the tenants' relations")
+    return db
 
 
 @pytest.fixture
@@ -95,6 +107,27 @@ def test_declared_rows_do_not_hide_the_tenant_from_an_outer_call(
         outer = shop.cache.cached(600, key=f"{prefix}:{index}", depends=depends)(lambda one: declared(one))
         assert [outer(schema) for schema in schemas] == schemas
     assert "declared rows do not record the tenant" in caplog.text
+
+
+@pytest.mark.parametrize("how", ["unwatched", "pipeline", "dynamic"])
+def test_tenant_view_that_cannot_be_looked_up_is_not_cached(shop, db, caplog, how):
+    db._tracker._warned_ns.clear()  # the cases share a warning, which is logged once a minute
+    with psycopg.connect(shop.database.dsn, autocommit=True) as connection:
+        if how != "unwatched":
+            db.watch(connection)
+
+        def read(schema, query):
+            connection.execute(f"SET search_path = {schema}")
+            with connection.pipeline() if how == "pipeline" else contextlib.nullcontext():
+                return reads.loaded(connection.execute(query).fetchall()[0][0])
+
+        reads = CountedReads()
+        key = f"{next(shop.numbers)}:{{query}}"
+        reads.function = shop.cache.cached(600, key=key, depends=declared_rows(db))(read)
+        reads.warm("acme", "TABLE public.shared")
+        query, schemas = "SELECT public.dynamic()" if how == "dynamic" else "TABLE own", ["acme", "beta"] * 3
+        assert [reads.function(schema, query) for schema in schemas] == schemas
+    assert "the tenant's schema is unknown" in caplog.text
 
 
 def test_declared_rows_are_cached_if_keys_identify_the_tenant(shop, cached):

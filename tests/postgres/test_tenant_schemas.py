@@ -149,6 +149,14 @@ def test_key_without_the_schema_is_not_cached(process, caplog, how, is_automatic
 
 
 @pytest.mark.parametrize("is_automatic", [True, False])
+@pytest.mark.parametrize("key", ["price:first-us", "price:us-first", "price:bob@first.com", "first:second"])
+def test_key_that_has_the_schema_by_accident_is_not_cached(process, key, is_automatic):
+    process("product", key="first.example.com", is_automatic=is_automatic)[1].warm("first")
+    _, reads = process("product", key=key, is_automatic=is_automatic)
+    assert not any(reads.is_hit("first") for _ in range(3))
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
 def test_key_needs_no_schema_if_the_table_is_qualified_or_the_user_vouches_for_it(process, is_automatic):
     process("first.product", key="qualified", is_automatic=is_automatic)[1].warm("second")
     process("product", key="tenant:1", is_automatic=is_automatic, keys_identify_tenant=True)[1].warm("first")

@@ -14,7 +14,7 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.postgres import PostgresServer
 from pycluster.client import Cluster
-from pycluster.client.patterns.freshness.subscription import DEFINITIONS, DatabaseKeys, Subscription
+from pycluster.client.patterns.freshness.subscription import DatabaseKeys, Subscription
 
 
 class RunningFollower:
@@ -79,7 +79,7 @@ class FollowedDatabase:
         keys = DatabaseKeys(self.name)
         raw = self.client.get(keys.subscription)
         tables = Subscription.decode(keys, raw).tables if raw else ()
-        return {one.name: sorted(one.columns) for one in tables if one.name != DEFINITIONS}
+        return {one.name: sorted(one.columns) for one in tables if not one.name.startswith("pg_catalog.")}
 
     def follow(self, *tables: str, **options: Any) -> RunningFollower:
         """Like `start_follower`, and wait until the follower renews the leases."""

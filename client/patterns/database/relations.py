@@ -169,12 +169,14 @@ class Reads:
         indirection: Describes a name whose meaning can change without DDL on those tables, or is "".
         doubt: Why the result can change without a write to those tables, or "".
         named: The relations in the text of the query and of its functions.
+        opaque_functions: The functions that can read further relations, by dynamic SQL or another language.
     """
 
     tables: tuple[Table, ...] = ()
     indirection: str = ""
     doubt: str = ""
     named: tuple[NamedRelation, ...] = ()
+    opaque_functions: frozenset[str] = frozenset()
 
 
 @attrs.frozen(kw_only=True)
@@ -200,7 +202,12 @@ def find_reads(references: References, path: Sequence[str]) -> Queries[Reads]:
     reads = yield from _walk(references, path, bodies)
     for source, own_path in bodies:  # each walk appends the functions that it is the first to find
         inner = yield from _walk(find_in_body(source), own_path, bodies)
-        reads = attrs.evolve(reads, tables=reads.tables + inner.tables, named=reads.named + inner.named)
+        reads = attrs.evolve(
+            reads,
+            tables=reads.tables + inner.tables,
+            named=reads.named + inner.named,
+            opaque_functions=reads.opaque_functions | inner.opaque_functions,
+        )
     return reads
 
 
@@ -252,6 +259,7 @@ class _Walk:
         self._requested_functions: set[int] = {0}
         self._doubts: set[str] = set()
         self._indirections: set[str] = set()
+        self._opaque_functions: set[str] = set()
         self.bodies: set[_Body] = set()
 
     def add(self, found: Mapping[str, Any], *, is_first: bool) -> None:
@@ -262,7 +270,9 @@ class _Walk:
             if not function["is_native"]:
                 self._doubts.add(f"its query may call the user-defined function {function['name']}()")
                 self._add_definition(function["definition"])
-                if source := function["source"]:
+                if (source := function["source"]) is None or "execute" in find_in_body(source).words:
+                    self._opaque_functions.add(function["name"])
+                if source:
                     self.bodies.add((source, _function_path(function["settings"] or (), self._path)))
             elif not function["is_immutable"] and function["name"] not in _SETTING_DEPENDENT:
                 self._doubts.add(f"its query calls {function['name']}(), which is not immutable")
@@ -303,7 +313,7 @@ class _Walk:
                 is_secured_child = relation.has_row_security and bool(relation.parents)
                 tables.append(Table(names, relation.name if is_single else None, is_secured_child))
         indirection, doubt = min(self._indirections, default=""), min(self._doubts, default="")
-        return Reads(tuple(tables), indirection, doubt, tuple(named))
+        return Reads(tuple(tables), indirection, doubt, tuple(named), frozenset(self._opaque_functions))
 
     def _resolve_names(self) -> None:
         by_name = {(one.schema, one.name): one for one in self._relations.values()}

@@ -27,7 +27,12 @@ from pycluster.client.patterns.database.statement_tags import (
     with_tenant_tags,
 )
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
-from pycluster.client.patterns.freshness.coverage import check_declared, check_declared_names, check_tenant
+from pycluster.client.patterns.freshness.coverage import (
+    check_declared,
+    check_declared_names,
+    check_tenant,
+    check_unresolved,
+)
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
@@ -188,9 +193,12 @@ def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> list[
         for one in reads.named
         if one.is_unqualified or one.name.partition(".")[0] in load.translated_schemas
     ]
+    # The lookup can be a minute old, and the follower's list can lag behind a new lookup.
+    listed = () if tracker.subscription is None else tracker.subscription.tenant_relations
+    repeated = [one.name for one in chosen if one.is_repeated or one.name.partition(".")[2] in listed]
     for one in chosen:
-        check_tenant(load, tracker, [one.name], is_repeated=one.is_repeated)
-    return [one.name for one in chosen if one.is_repeated]
+        check_tenant(load, tracker, [one.name], is_repeated=one.name in repeated)
+    return repeated
 
 
 def _is_connected_to(watched: WatchedConnection, subscription: Subscription | None) -> bool:
@@ -230,6 +238,10 @@ class _Statement:
                 check_declared_names(load, tracker, self._references.relations)
             else:
                 _check_tenants(load, tracker, reads)
+                for name in sorted(reads.opaque_functions):
+                    check_unresolved(
+                        load, tracker, f"through {name}(), which has dynamic SQL or is not in SQL"
+                    )
 
     def record(
         self, running: Sequence[Recording], found: Sequence[Selection]

@@ -13,6 +13,7 @@ TENANT_TAG_SUFFIX: Final = b":tenant"
 
 The tags of shared tables do not show whose rows a value has, so an enclosing load checks its key by this one.
 """
+_EMAIL_DOMAIN: Final = re.compile(r"(?<=\w)@[\w-]+(?:\.[\w-]+)+")
 
 
 def check_declared(load: Load, subscription: Subscription | None, names: Sequence[str]) -> None:
@@ -41,10 +42,23 @@ def check_declared_names(load: Load, tracker: FreshnessTracker, names: Iterable[
         if schema:
             if (full_name := f"{schema}.{name}") in subscription.tables_by_name:
                 check_declared(load, subscription, [full_name])
+        elif name in subscription.tenant_relations:
+            check_unresolved(load, tracker, f"{name} in a statement whose names cannot be looked up")
         elif matches := {one for one in declared if name in (one, one.partition(".")[2])}:
             check_tenant(load, tracker, matches - {name})
         elif name in subscription.tables_by_name or name in subscription.ambiguous_names:
             _reject_omitted(load, name)
+
+
+def check_unresolved(load: Load, tracker: FreshnessTracker, source: str) -> None:
+    """Reject a load that reads an unknown relation, if several schemas have relations of the same name."""
+    if (subscription := tracker.subscription) is None or tracker.keys_identify_tenant:
+        return
+    if subscription.repeated_names or subscription.tenant_relations:
+        load.reject(
+            f"it reads {source}, so the tenant's schema is unknown; name the relation with its schema in the "
+            "query's text, or pass `keys_identify_tenant=True` to `Database` if all keys identify the tenant"
+        )
 
 
 def check_tenant(
@@ -67,11 +81,11 @@ def check_tenant(
         )
         return
     is_repeated = is_repeated or name in subscription.repeated_names
-    if is_repeated and not any(_has_schema(load.key, one) for one in candidates):
+    if is_repeated and not _identifies_schema(load.key, candidates, subscription):
         load.reject(
             f"it reads {table}, and another schema also has a table or view {name}; put the schema's name "
-            "into the key, or pass `keys_identify_tenant=True` to `Database` if keys identify the tenant "
-            "in another way"
+            "into the key, between colons, and no other such schema, or pass `keys_identify_tenant=True` to "
+            "`Database` if keys identify the tenant in another way"
         )
 
 
@@ -87,7 +101,7 @@ def check_inner_value(load: Load, tracker: FreshnessTracker, key: str, tags: Seq
     for table in sorted(names & subscription.tables_by_name.keys()):
         if load.declared:
             check_declared(load, subscription, [table])
-        if _has_schema(key, table):
+        if _may_name_schema(key, table):
             check_tenant(load, tracker, [table])
 
 
@@ -102,6 +116,20 @@ def _reject_omitted(load: Load, table: str) -> None:
     load.reject(f"it reads {table}, which its `depends` omits; add the table, or use `depends=db`")
 
 
-def _has_schema(key: str, table: str) -> bool:
-    """Return whether a key contains the name of a table's schema as a word."""
+def _identifies_schema(key: str, relations: Collection[str], subscription: Subscription) -> bool:
+    """Return whether a key names the schema of one of these relations, and that of no table with their name.
+
+    A word includes its hyphens, so that the tenant ``acme-us`` is not taken for ``acme``.
+    """
+    own = {one.partition(".")[0] for one in relations}
+    schemas = own | subscription.schemas_by_name.get(min(relations).partition(".")[2], frozenset())
+    text = _EMAIL_DOMAIN.sub("", key)
+    named = {
+        one for one in schemas if one in text and re.search(rf"(?<![\w-]){re.escape(one)}(?![\w-])", text)
+    }
+    return bool(named) and named <= own
+
+
+def _may_name_schema(key: str, table: str) -> bool:
+    """Return whether a key contains the name of a table's schema, also as a part of a hyphenated word."""
     return re.search(rf"(?<!\w){re.escape(table.partition('.')[0])}(?!\w)", key) is not None

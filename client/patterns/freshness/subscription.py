@@ -4,13 +4,12 @@ Tags are divided into *partitions*. All keys of a partition are in one hash slot
 and slot migration keep a partition's tags consistent with its lease.
 """
 
-import collections
 import functools
 import hashlib
 import json
 import re
 import zlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 import attrs
@@ -28,6 +27,11 @@ _UNNAMED_REPLICAS_MAX: Final = 1_024
 
 DEFINITIONS: Final = "pg_catalog.pg_class"
 """A follower that lists this table invalidates it whenever a view or the name of any relation changes."""
+
+TENANT_RELATIONS: Final = "pg_catalog.pg_namespace"
+"""An entry that is no table: its columns are the :attr:`Subscription.tenant_relations`. Clients encode a
+subscription again to verify it, so a field of its own would make it unreadable for older ones.
+"""
 
 CLOCK_EXPIRY_MS: Final = 8_000_000_000_000
 """The fixed expiry of the subscription's key, in the year 2223. Its PTTL therefore gives the *reference
@@ -206,8 +210,21 @@ class Subscription:
     @functools.cached_property
     def repeated_names(self) -> frozenset[str]:
         """The names without a schema that tables in several schemas have."""
-        counts = collections.Counter(one.name.partition(".")[2] for one in self.tables)
-        return frozenset(name for name, count in counts.items() if count > 1)
+        return frozenset(name for name, schemas in self.schemas_by_name.items() if len(schemas) > 1)
+
+    @functools.cached_property
+    def schemas_by_name(self) -> Mapping[str, set[str]]:
+        """For each name without a schema, the schemas that have a followed table of that name."""
+        schemas: dict[str, set[str]] = {}
+        for schema, _, name in (one.name.partition(".") for one in self.tables):
+            schemas.setdefault(name, set()).add(schema)
+        return schemas
+
+    @functools.cached_property
+    def tenant_relations(self) -> Collection[str]:
+        """The names that occur in several schemas, and are a view, a partition or the like in one of them."""
+        entry = self.tables_by_name.get(TENANT_RELATIONS)
+        return () if entry is None else entry.columns
 
     @functools.cached_property
     def prefixes(self) -> tuple[bytes, ...]:
