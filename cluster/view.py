@@ -12,6 +12,7 @@ from typing import Any, Self
 import attrs
 from attrs.validators import and_, ge, instance_of, le, lt
 
+from pycluster.cluster.map.shard_mode import Consistency
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normalized, first_overlap
 from pycluster.cluster.wire import LATER, wire_names
 from pycluster.runtime.bind import PORT_MAX
@@ -158,7 +159,7 @@ class NodeRecord:
         maxmemory_bytes: The node's memory limit in the cluster map; 0 for none.
         remote_in_sync: For a primary, the run ids of its in-sync replicas on other hosts. Unlike
             `is_in_sync`, they come from the cluster map alone, so missing gossip cannot hide a replica.
-        is_replicated: The node's shard is in replicated mode.
+        consistency: The mode of the node's shard; None if it is that of the primary's host.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -187,7 +188,7 @@ class NodeRecord:
     is_standby: bool = attrs.field(default=False, metadata={LATER: True})
     maxmemory_bytes: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     remote_in_sync: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
-    is_replicated: bool = attrs.field(default=False, metadata={LATER: True})
+    consistency: Consistency | None = attrs.field(default=None, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not are_normalized(self.slots):
@@ -199,6 +200,11 @@ class NodeRecord:
     def is_failing(self) -> bool:
         """Whether the node is considered down: PFAIL or FAIL."""
         return self.health in (Health.PFAIL, Health.FAIL)
+
+    @property
+    def is_replicated(self) -> bool:
+        """Whether the node's shard is in replicated mode."""
+        return self.consistency is Consistency.REPLICATED
 
     @property
     def is_synced(self) -> bool:

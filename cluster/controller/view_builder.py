@@ -149,7 +149,7 @@ def _build_node_record(
         is_standby=is_standby,
         maxmemory_bytes=member.maxmemory_bytes,
         remote_in_sync=tuple(each.run_id for each in cluster_map.remote_in_sync(shard)) if is_primary else (),
-        is_replicated=shard.is_replicated,
+        consistency=shard.mode.consistency,
         is_in_sync=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set

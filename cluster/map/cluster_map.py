@@ -17,7 +17,7 @@ from attrs.validators import and_, instance_of, max_len, optional
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
 from pycluster.cluster.map.failover_log import NO_FAILOVER_LOG, FailoverLog
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
-from pycluster.cluster.map.shard_mode import HOST_MODE, Consistency, ShardMode
+from pycluster.cluster.map.shard_mode import HOST_MODE, Consistency, ShardMode, required_replicas
 from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,
@@ -175,9 +175,7 @@ class ShardRecord(_Record):
 
     def ack_replicas(self, host_ack_replicas: int) -> int:
         """Return the number of replicas without which a write fails, given the number for the host."""
-        if self.mode.consistency is None:
-            return host_ack_replicas
-        return max(host_ack_replicas, 1) if self.mode.consistency is Consistency.ACKNOWLEDGED else 0
+        return required_replicas(self.mode.consistency, host_ack_replicas)
 
     @property
     def holds_data(self) -> bool:

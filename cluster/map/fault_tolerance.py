@@ -50,7 +50,7 @@ def effect_of_losing(
     remaining = {host.host_id for host in cluster_map.hosts if not host.is_fenced} - lost
     affected = {member.shard_id for member in cluster_map.members if member.host_id in lost}
     risks = (
-        (shard, _risk(cluster_map, shard, remaining, ack_replicas, failed))
+        (shard, _risk(cluster_map, shard, remaining, shard.ack_replicas(ack_replicas), failed))
         for shard in cluster_map.shards
         if shard.holds_data and shard.shard_id in affected
     )
@@ -72,8 +72,9 @@ def _risk(
     if not survivors:
         return ShardRisk.NO_REPLICA
     if shard.primary_id not in survivors:
-        # In acknowledged mode, a failover needs the offsets of all but `ack_replicas - 1` members.
-        needed = max(len(shard.in_sync_set) - ack_replicas + 1, 1) if ack_replicas else 1
+        # If k members confirm each write, a failover needs the offsets of all but k - 1 members.
+        confirming = 1 if shard.is_replicated else ack_replicas
+        needed = max(len(shard.in_sync_set) - confirming + 1, 1) if confirming else 1
         if sum(each.node_id in survivors for each in shard.in_sync_set) < needed:
             return ShardRisk.NOT_IN_SYNC
     return ShardRisk.NO_ACKS if len(survivors) <= ack_replicas else None

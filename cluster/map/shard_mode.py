@@ -6,9 +6,12 @@ import attrs
 
 from pycluster.cluster.wire import LATER
 
+CONSISTENCY_DEFAULT_SETTING = "consistency-default"
+"""The hidden setting that the cluster gives a node whose `consistency` the user has not set."""
+
 
 class Consistency(enum.Enum):
-    """The values of the `consistency` setting."""
+    """The values of the settings `consistency` and `consistency-default`."""
 
     EVENTUAL = "eventual"
     """A write waits for no replica."""
@@ -28,6 +31,13 @@ class ShardMode:
 
     consistency: Consistency | None = attrs.field(default=None, metadata={LATER: True})
     fsync_always: bool | None = attrs.field(default=None, metadata={LATER: True})
+
+
+def required_replicas(consistency: Consistency | None, host_ack_replicas: int) -> int:
+    """Return the number of replicas without which a shard's write fails, given the number for its host."""
+    if consistency is None:
+        return host_ack_replicas
+    return max(host_ack_replicas, 1) if consistency is Consistency.ACKNOWLEDGED else 0
 
 
 HOST_MODE = ShardMode()

@@ -12,6 +12,7 @@ import trio
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+from pycluster.cluster.map.shard_mode import required_replicas
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields
@@ -72,19 +73,21 @@ def syncing_replicas(
     running = [each for each in replicas if each.health not in _FAILED]
     # An in-sync set is formed only by enough replicas to acknowledge writes.
     counts = Counter(each.shard_id for each in running)
-    # In acknowledged mode, replicas on other hosts keep the replicas on the primary's host out of the set.
+    required = {each.shard_id: required_replicas(each.consistency, ack_replicas) for each in replicas}
+    confirmed = {each.shard_id for each in replicas if required[each.shard_id] or each.is_replicated}
+    # Except in eventual mode, replicas on other hosts keep those on the primary's host out of the set.
     replicated_elsewhere = {
         each.shard_id
         for each in replicas
-        if ack_replicas and each.is_in_sync and not on_same_host(each, primaries[each.shard_id])
+        if each.shard_id in confirmed and each.is_in_sync and not on_same_host(each, primaries[each.shard_id])
     }
     return [
         each
         for each in running
         if each.node_id in node_ids
-        and not (each.is_in_sync or (ack_replicas and each.is_standby))
+        and not (each.is_in_sync or (each.shard_id in confirmed and each.is_standby))
         and (primary := primaries[each.shard_id]).health not in _FAILED
-        and counts[each.shard_id] >= ack_replicas
+        and counts[each.shard_id] >= required[each.shard_id]
         and not (each.shard_id in replicated_elsewhere and on_same_host(each, primary))
     ]
 

@@ -101,7 +101,8 @@ def _is_in_sync(state: ClusterState, member: MemberRecord) -> bool:
     run_id = shard.primary_run_id if shard.primary_id == member.node_id else replicas.get(member.node_id)
     if run_id is None:
         # If a node need not be in the in-sync set, the node's own host checks its replication link.
+        has_standbys = shard.is_replicated or shard.ack_replicas(int(state.is_acknowledged)) > 0
         return is_colocated_standby(cluster_map, member) or (
-            state.is_acknowledged and is_zone_standby(cluster_map, member)
+            has_standbys and is_zone_standby(cluster_map, member)
         )
     return state.incarnations.get(member.node_id, run_id) == run_id
