@@ -11,6 +11,7 @@ import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from pycluster.node.file_names import DAMAGED_SUFFIX, SET_ASIDE_NAME
 from pycluster.runtime.files import sync_directory
 from pycluster.shared_state.migrations.persistence_markers import (
     is_marked_obsolete,
@@ -53,7 +54,7 @@ def move_aside(directory: Path, names: Sequence[str], cutoff: tuple[int, int]) -
     return [
         path
         for path in directory.iterdir()
-        if is_moved_aside(path) and path.stem in stems and path not in moved
+        if _OBSOLETE_NAME.fullmatch(path.name) and path.stem in stems and path not in moved
     ]
 
 
@@ -76,8 +77,9 @@ def latest_cutoff(directory: Path) -> tuple[int, int]:
 
 
 def is_moved_aside(path: Path) -> bool:
-    """Return whether `path` is a snapshot or an AOF directory that `move_aside` has renamed."""
-    return _OBSOLETE_NAME.fullmatch(path.name) is not None
+    """Return whether `path` is a snapshot or an AOF directory that is obsolete, damaged or set aside."""
+    is_numbered = _OBSOLETE_NAME.fullmatch(path.name) or SET_ASIDE_NAME.fullmatch(path.name)
+    return is_numbered is not None or path.suffix == DAMAGED_SUFFIX
 
 
 def is_written_with_persistence(snapshot: Path) -> bool:

@@ -17,6 +17,7 @@ from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, remote_replicas
 from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
 from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.view import NodeId
 
 FILE_TIME_TOLERANCE_MS = 2_000
 """Files whose write times differ by no more than this are treated as equally recent, because processes that
@@ -34,12 +35,14 @@ class Candidates:
         eligible: The subset of `reported` that can be promoted at once without losing more than the mode
             allows.
         barred: Replicas that `cluster-replica-no-failover` excludes from automatic promotion.
+        damaged: Nodes that cannot load their files, and will therefore not report a position.
     """
 
     reported: Mapping[Incarnation, ReplicationState]
     pending: tuple[IncarnationReport, ...]
     eligible: frozenset[Incarnation]
     barred: frozenset[Incarnation] = frozenset()
+    damaged: frozenset[NodeId] = frozenset()
 
     def best(self, shard: ShardRecord) -> Incarnation:
         """Return the incarnation to promote: the most advanced one in the first non-empty group.
@@ -99,7 +102,7 @@ def collect_candidates(
 ) -> Candidates:
     """Classify the current incarnations of `members` by the replication state that they have reported."""
     reported: dict[Incarnation, ReplicationState] = {}
-    pending = []
+    pending, damaged = [], set()
     for member in members:
         report = incarnations.get(member.node_id)
         if report is None or not report.is_connected:
@@ -109,7 +112,9 @@ def collect_candidates(
         needs_fencing = was_in_sync or (
             data is not None and data.upstream_run_id == shard.primary_run_id is not None
         )
-        if needs_fencing and (data is None or data.fence_version != shard.entry_version):
+        if report.has_damaged_files:
+            damaged.add(member.node_id)
+        elif needs_fencing and (data is None or data.fence_version != shard.entry_version):
             pending.append(report)
         elif data is not None:
             reported[report.incarnation] = data
@@ -149,6 +154,7 @@ def collect_candidates(
         pending=tuple(pending),
         eligible=eligible,
         barred=frozenset() if rules.accepts_loss else barred,
+        damaged=frozenset(damaged),
     )
 
 

@@ -9,6 +9,8 @@ not reported is awaited until a quorum declares it unreachable. If the primary's
 report decides which replicas were up to date; a new coordinator knows that report from gossip. If the
 remaining nodes have only their files, that host is awaited until it returns or an operator gives it up.
 The same applies if they are empty, unless the shard is a cache, which may evict any key.
+
+A node with damaged files is no candidate. It is awaited only if no intact copy can replace it.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
@@ -19,7 +21,12 @@ from pycluster.cluster.controller.candidates import Candidates, collect_candidat
 from pycluster.cluster.controller.failover_waits import describe_awaited_nodes, describe_barred_replicas
 from pycluster.cluster.controller.hung_nodes import REPLICA_KILL_GRACE_TIMEOUTS
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.leftover_data import PersistenceHistory, is_blank
+from pycluster.cluster.controller.leftover_data import (
+    PersistenceHistory,
+    is_blank,
+    is_outdated_cache_replica,
+    is_outdated_shutdown_file,
+)
 from pycluster.cluster.map.changes import PromotePrimary
 from pycluster.cluster.map.cluster_map import Incarnation, MemberRecord, ShardRecord, display_names
 from pycluster.cluster.messages.incarnations import NodeDirective
@@ -165,7 +172,7 @@ class Failover:
                             shard, members, candidates, incarnations, {shard.primary_id}
                         ),
                     )
-            return _promote_best(shard, candidates, rules)
+            return _promote_best(shard, members, candidates, incarnations, rules)
         hung_before, self._hung = self._hung, _hung_replicas(shard, candidates, incarnations, self._hung)
         if hung_before - self._hung - candidates.reported.keys():
             # A hung replica was killed. Give its next incarnation as much time to start as the primary had.
@@ -196,7 +203,7 @@ class Failover:
         )
         if not awaited and (has_no_files or _has_in_sync_candidate(shard, candidates)):
             if not (barred := _blocking_no_failover_replicas(shard, candidates, rules)):
-                return _promote_best(shard, candidates, rules)
+                return _promote_best(shard, members, candidates, incarnations, rules)
             return Decision(directives=directives, waits_for=describe_barred_replicas(shard, members, barred))
         return Decision(
             directives=directives,
@@ -226,6 +233,12 @@ class Failover:
         for member in members:
             node_id, report = member.node_id, incarnations.get(member.node_id)
             if report is not None and report.incarnation in candidates.reported:
+                continue
+            if node_id in candidates.damaged:
+                # In this mode, only the primary's files are certain to have every acknowledged write.
+                is_acknowledged = rules.ack_replicas and not rules.is_replicated
+                if node_id == shard.primary_id and is_acknowledged and rules.fsync_always:
+                    yield _AwaitedNode(node_id)
                 continue
             # The failover waits for these files, however late their node starts.
             has_required_files = (
@@ -267,7 +280,7 @@ def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations
     eventual consistency.
     """
     end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
-    if end is None or not end.is_persisted:
+    if end is None or not end.is_persisted or shard.primary_id in candidates.damaged:
         return False
     if any(incarnation.node_id == shard.primary_id for incarnation in candidates.reported):
         return False
@@ -285,6 +298,7 @@ def _may_have_newest_files(
     states = candidates.reported.values()
     return (
         shard.holds_data
+        and shard.primary_id not in candidates.damaged
         and any(each.node_id == shard.primary_id for each in members)
         and not any(each.node_id == shard.primary_id for each in candidates.reported)
         # Only the incarnations that replicated from the old primary are fenced.
@@ -302,8 +316,8 @@ def _absent_holders(
 ) -> set[NodeId]:
     """Return the absent nodes whose data would be wiped by the promotion of an empty candidate.
 
-    These are the old primary, and the in-sync replicas that may be alive or whose host is unreachable.
-    A cache waits for none of them.
+    These are the old primary, the nodes with damaged files, and the in-sync replicas that may be alive or
+    whose host is unreachable. A cache waits for none of them.
     """
     if shard.is_new or not shard.holds_data or not candidates.reported.keys() - candidates.barred:
         return set()
@@ -315,7 +329,7 @@ def _absent_holders(
     if not is_empty or best in shard.in_sync_set or is_cache:
         return set()
     hosts = {each.node_id: each.host_id for each in members}
-    holders = {shard.primary_id} | {
+    holders = {shard.primary_id, *candidates.damaged} | {
         each.node_id
         for each in shard.in_sync_set
         if incarnations.is_host_down(hosts[each.node_id])
@@ -430,8 +444,26 @@ def _discard_leftovers(
     return Decision(directives=(*fences, *discards), waits_for=f"{names} to apply the persistence settings")
 
 
-def _promote_best(shard: ShardRecord, candidates: Candidates, rules: FailoverRules) -> Decision:
+def _promote_best(
+    shard: ShardRecord,
+    members: Sequence[MemberRecord],
+    candidates: Candidates,
+    incarnations: IncarnationTable,
+    rules: FailoverRules,
+) -> Decision:
+    """Promote the best candidate. If it holds old values of a cache, direct it to restart empty instead."""
     best = candidates.best(shard)
+    data = candidates.reported[best]
+    end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
+    may_lag = best not in candidates.eligible and not rules.ack_replicas
+    if not rules.accepts_loss and (
+        is_outdated_shutdown_file(best.node_id, data, shard, end)
+        or (may_lag and is_outdated_cache_replica(best, data, shard, end))
+    ):
+        return Decision(
+            directives=(NodeDirective(incarnation=best, discards_leftovers=True),),
+            waits_for=f"{display_names(members)[best.node_id]} to discard its outdated cache",
+        )
     change = PromotePrimary.of(shard, best, candidates.initial_in_sync_set(best, rules))
     return Decision(
         change=change,

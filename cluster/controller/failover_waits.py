@@ -16,11 +16,14 @@ from pycluster.cluster.view import NodeId
 ELECTION_WAIT = "a quorum to elect a coordinator"
 PAUSE_WAIT = "the primary to pause writes"
 COMMIT_WAIT = "a quorum to commit the change"
+REPAIR_WAIT = "a repair of the damaged data files of"
+"""Starts the wait of a shard without an intact copy. Supervisors match this text."""
 _HUNG = "the hung replica {} to respond or exit"
 _OFFSETS = "the replication offsets of {}"
 _FILES = "the data files of {} to be loaded"
 _HOST_WAIT_TEMPLATE = "the host of {} to respond"
 _START = "{} to start"
+_REPAIR = f"{REPAIR_WAIT} {{}}"
 
 
 class WaitLog:
@@ -89,7 +92,7 @@ def describe_awaited_nodes(
     """
     names, pending = display_names(members), {report.incarnation.node_id for report in candidates.pending}
     groups: dict[str, list[str]] = {
-        template: [] for template in (_HUNG, _OFFSETS, _FILES, _HOST_WAIT_TEMPLATE, _START)
+        template: [] for template in (_HUNG, _OFFSETS, _FILES, _HOST_WAIT_TEMPLATE, _START, _REPAIR)
     }
     for member in members:
         if member.node_id not in (awaited or {shard.primary_id}):
@@ -99,6 +102,8 @@ def describe_awaited_nodes(
             template = _HOST_WAIT_TEMPLATE
         elif report is not None and report.is_unresponsive and report.incarnation in shard.in_sync_set:
             template = _HUNG
+        elif member.node_id in candidates.damaged:
+            template = _REPAIR
         elif member.node_id in pending:
             template = _OFFSETS
         else:

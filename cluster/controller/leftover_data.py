@@ -1,7 +1,8 @@
 """Decides how a failover treats a shard whose persistence is off.
 
 A node that was down when persistence was turned off starts with its old settings and loads its old files. If
-another node has been the primary since, those files hold overwritten values.
+another node has been the primary since, those files hold overwritten values. So does any copy of a cache that
+has missed a write.
 """
 
 from collections.abc import Mapping
@@ -9,7 +10,8 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, Incarnation, ShardRecord
-from pycluster.cluster.messages.incarnations import ReplicationState
+from pycluster.cluster.messages.incarnations import FinalPosition, ReplicationState
+from pycluster.cluster.view import NodeId
 
 _DISABLING_VALUES = {"save": "", "appendonly": "no"}
 
@@ -94,6 +96,34 @@ def persistence_history(
 def is_blank(data: ReplicationState) -> bool:
     """Whether a node has never held its shard's data, although a start may have created an empty AOF."""
     return not data.keys_count and not data.data_version
+
+
+def is_outdated_shutdown_file(
+    node_id: NodeId, data: ReplicationState, shard: ShardRecord, end: FinalPosition | None
+) -> bool:
+    """Whether `data` is the snapshot of a cache's clean stop, and the shard may have taken a write since.
+
+    `end` is the final position of the shard's last primary, if it is known.
+    """
+    if not data.is_from_shutdown or is_blank(data):
+        return False
+    # Each promotion advances the entry version before the new primary takes a write.
+    if node_id == shard.primary_id and data.data_version >= shard.entry_version:
+        return False
+    is_same_stream = end is not None and end.is_persisted and data.replication_id == end.replication_id
+    return not (end is not None and is_same_stream and data.offset >= end.offset)
+
+
+def is_outdated_cache_replica(
+    replica: Incarnation, data: ReplicationState, shard: ShardRecord, end: FinalPosition | None
+) -> bool:
+    """Whether a replica that is not known to be up to date holds old values of a cache.
+
+    Without the primary's final position, only the in-sync set can show that the replica has kept up.
+    """
+    is_cached = data.is_live_cache and data.keys_count > 0 and replica != shard.primary
+    is_end_known = end is not None and bool(end.replication_id)
+    return is_cached and (is_end_known or replica not in shard.in_sync_set)
 
 
 def _is_before_cutoff(data: ReplicationState, primary: ReplicationState) -> bool:

@@ -154,6 +154,8 @@ class LocalNodeState:
         )
         if state != self._cached_report[0]:
             incarnation = self.incarnation
+            # To a coordinator of release 0.9.0, a damaged node is still loading, so it is not promoted.
+            is_damaged = self.data is not None and self.data.has_damaged_files
             report = (
                 None
                 if incarnation is None
@@ -164,7 +166,8 @@ class LocalNodeState:
                     is_connected=is_connected,
                     is_unresponsive=self.is_unresponsive,
                     is_spared=self.is_spared,
-                    data=self.data,
+                    data=None if is_damaged else self.data,
+                    has_damaged_files=is_damaged,
                 )
             )
             self._cached_report = state, report

@@ -128,6 +128,9 @@ class ReplicationState:
         proposal: The proposal that it has accepted at `entry_version`, as a primary.
         is_proposal_confirmed: One of the proposed replicas has every answered write, or none is proposed.
         is_stopping: It is shutting down, and has handed over its primary role if it had one.
+        has_damaged_files: It could not load a data file, and no primary has replaced its data yet.
+        is_from_shutdown: Its data is the snapshot of a cache's clean stop, and it has not rejoined its shard.
+        is_live_cache: It has a cache's default persistence, and has been a primary or a synced replica.
         delays: Its disk and CPU delays. Its bus adds those that only the bus can measure.
     """
 
@@ -159,6 +162,9 @@ class ReplicationState:
     evicts_any_key: bool = attrs.field(default=False, metadata={LATER: True})
     paused_keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
     needs_full_sync: bool = attrs.field(default=False, metadata={LATER: True})
+    has_damaged_files: bool = attrs.field(default=False, metadata={LATER: True})
+    is_from_shutdown: bool = attrs.field(default=False, metadata={LATER: True})
+    is_live_cache: bool = attrs.field(default=False, metadata={LATER: True})
     delays: Delays = attrs.field(default=NO_DELAYS, metadata={LATER: True})
     mode: ShardMode | None = attrs.field(default=None, metadata={LATER: True})
     proposal: SetProposal | None = attrs.field(default=None, metadata={LATER: True})
@@ -204,6 +210,7 @@ class IncarnationReport:
         is_unresponsive: The bus has seen no recent heartbeat.
         is_spared: The process is hung, but the bus keeps it alive to preserve its data.
         data: Its replication state; None until it has loaded its files.
+        has_damaged_files: It cannot load its files, so `data` is None until it has synced with a primary.
     """
 
     incarnation: Incarnation
@@ -213,6 +220,7 @@ class IncarnationReport:
     is_unresponsive: bool = False
     is_spared: bool = attrs.field(default=False, metadata={LATER: True})
     data: ReplicationState | None = None
+    has_damaged_files: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @message_class
@@ -313,7 +321,8 @@ class NodeDirective:
         probe: Try to connect to the shard's other nodes, and report the result under this round number; 0 for
             no probe. A probe directive has no other field set.
         save: Make the shard's data durable, and report the outcome. No other field is set.
-        discards_leftovers: Restart without the files from before persistence was turned off.
+        discards_leftovers: Restart without the files from before persistence was turned off, or without
+            the outdated data of a cache.
     """
 
     wire_name = "Errand"

@@ -6,13 +6,15 @@ from pathlib import Path
 import trio
 
 from pycluster.node._engine import Engine
-from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
 from pycluster.node.obsolete_files import delete_predecessors, is_written_with_persistence, move_aside
 from pycluster.node.process.loading import StoredData, is_aof_newer
 from pycluster.node.process.restart_file import wait_until_primary_or_synced
 from pycluster.node.process.turns import TurnNotifier
+from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.shard_persistence import has_persistence
 from pycluster.node.replication.shard_state import ShardState
+from pycluster.node.set_aside import set_aside_links
 
 log = logging.getLogger(__name__)
 
@@ -42,10 +44,36 @@ class PersistenceTracker:
         # Data versions and settings versions are both versions of the cluster map.
         return None if self._stored.position is None else self._stored.position[0]
 
-    def abandon_files(self) -> None:
-        """Move all data files aside, after the engine has closed. Raises `OSError`."""
-        names = (RESTART_FILE_NAME, self._aof.name, self._snapshot.name)
-        delete_predecessors(move_aside(self._directory, names, (0, 0)))
+    @property
+    def has_loaded_shutdown_file(self) -> bool:
+        """Whether the node loads the snapshot of a cache's clean stop."""
+        return self._stored is not None and self._stored.name == SHUTDOWN_FILE_NAME
+
+    def abandon_files(self, *, had_persistence: bool) -> None:
+        """Remove the files of leftover data, after the engine has closed. Raises `OSError`.
+
+        Without `had_persistence`, any other file is from a user's `SAVE`, and stays.
+        """
+        if had_persistence:
+            names = (RESTART_FILE_NAME, self._aof.name, self._snapshot.name)
+            delete_predecessors(move_aside(self._directory, names, (0, 0)))
+        (self._directory / SHUTDOWN_FILE_NAME).unlink(missing_ok=True)
+
+    async def keep_unknown_data(self, shard_state: ShardState, origin: DataOrigin) -> None:
+        """Set aside loaded data that was never this shard's, before a full sync replaces it."""
+        if (stored := self._stored) is None or not self._engine.dbsize():
+            return
+        while not shard_state.is_settled:
+            changed = shard_state.changed
+            await changed.wait()
+        is_primary = self._engine.replication()["role"] == "primary"
+        if is_primary or origin.is_foreign or stored.shard_id == shard_state.shard_id:
+            return
+        try:
+            # This blocks the event loop, so that the sync cannot end first.
+            set_aside_links(stored.path or self._aof, "it is not from this shard, which has another primary")
+        except OSError as exc:
+            log.error("cannot set aside %s, which a full sync replaces: %s", stored.name, exc)
 
     async def run(self, shard_state: ShardState, turns: TurnNotifier) -> None:
         """Move files aside whenever they become obsolete. Start this after the node has loaded its files."""

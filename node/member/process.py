@@ -26,6 +26,7 @@ from pycluster.node.commands.startup import deferred_until
 from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.member.bus_link import BusLink
 from pycluster.node.member.cluster_users import ClusterUsers
+from pycluster.node.member.damaged_files import DamagedFiles
 from pycluster.node.member.engine_setup import create_member_engine
 from pycluster.node.member.member import Member
 from pycluster.node.member.peer_links import PeerLinks, link_path
@@ -118,9 +119,12 @@ async def serve_member(
     plain_port = PlainPort(
         engine, turns, spec.plain_sockets, spec.memcached_ports, has_slots=not spec.plain_port
     )
-    stored = loading.find_stored_data(
-        engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory)
-    )
+    damaged = DamagedFiles(spec.directory, engine)
+    damaged.restore_repaired()
+    with damaged.quarantine_on_failure(None):
+        stored = loading.find_stored_data(
+            engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory)
+        )
     persistence = PersistenceTracker(spec.directory, engine, stored)
     origin = DataOrigin(spec.directory, stored, saved_shard_id(spec.directory, spec.node_id))
     written_ms = None if stored is None else stored.written_ms
@@ -201,7 +205,7 @@ async def serve_member(
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"
     log.info("node %s, run %s%s", spec.node_id, spec.run_id, core)
-    loading.begin_loading(engine, stored)
+    damaged.begin_loading(stored)
 
     def apply_settings() -> None:
         entries.record_settings()
@@ -221,10 +225,12 @@ async def serve_member(
 
     async def discard_leftovers() -> None:
         await shard_state.discard_requested.wait()
-        log.warning("restarting empty: the loaded data is from before persistence was turned off")
+        log.warning("restarting empty: the shard may have taken writes that this data lacks")
         await server.stop_without_saving()
 
     shard_state.files_settings_version = persistence.files_settings_version(spec.settings_version)
+    shard_state.has_damaged_files = bool(damaged.paths)
+    shard_state.is_from_shutdown = persistence.has_loaded_shutdown_file
     shard_state.obsolete_cutoff = latest_cutoff(spec.directory)
     shard_state.settings_version = spec.settings_version
     background_tasks.append(serve_settings)
@@ -244,6 +250,8 @@ async def serve_member(
             partial(shard_state.saver.run, member.address_in_shard, shard_state.report_state_change),
             restart_file.run,
             discard_leftovers,
+            partial(damaged.run, shard_state),
+            partial(persistence.keep_unknown_data, shard_state, origin),
             partial(persistence.run, shard_state, turns),
             *(() if export is None else (export.run,)),
         ),
@@ -252,7 +260,8 @@ async def serve_member(
         on_settings_change=apply_settings,
         host_loop=host_loop,
     )
-    has_saved = await server.serve(partial(task_status.started, port))
-    if shard_state.discard_requested.is_set() and shard_state.files_settings_version is not None:
-        persistence.abandon_files()
+    with damaged.quarantine_on_failure(stored, is_loaded=lambda: shard_state.is_loaded):
+        has_saved = await server.serve(partial(task_status.started, port))
+    if shard_state.discard_requested.is_set():
+        persistence.abandon_files(had_persistence=shard_state.files_settings_version is not None)
     return has_saved

@@ -14,9 +14,11 @@ import trio
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import CleanShutdown, FinalPosition
+from pycluster.cluster.shard_kind import PersistenceDefault
 from pycluster.node._engine import Engine
-from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
+from pycluster.node.persistence_default import persistence_default
 from pycluster.runtime.lifecycle.shutdown_marker import is_cluster_shutdown
 from pycluster.shared_state.final_positions import save_final_position
 
@@ -77,6 +79,7 @@ class ShardState(Protocol):
     """The node's local copy of its shard's data. See ``ShardState``."""
 
     changed: trio.Event
+    has_damaged_files: bool
 
     @property
     def is_settled(self) -> bool:
@@ -112,6 +115,16 @@ class ShutdownCoordinator:
     def has_primary(self) -> bool:
         """Whether the shard's primary is determined."""
         return self._shard_state.is_settled
+
+    @property
+    def has_damaged_files(self) -> bool:
+        """Whether the node lacks its data, because it could not load a file."""
+        return self._shard_state.has_damaged_files
+
+    @property
+    def cache_file_name(self) -> str | None:
+        """The file that a cache with the default persistence writes at every stop. None for other nodes."""
+        return SHUTDOWN_FILE_NAME if persistence_default(self._engine) is PersistenceDefault.CACHE else None
 
     @property
     def restart_file_name(self) -> str | None:

@@ -1,17 +1,18 @@
 """Chooses which file a node loads at startup: the one with the most recent data.
 
-Files are compared by replication position, not by timestamp. Temporary files and AOF files that are not in
-the manifest are ignored.
+Files are compared by replication position, not by timestamp. Temporary files are ignored. A file that the
+node would overwrite without knowing that it has the same data elsewhere is set aside.
 """
 
 import logging
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from pycluster.node._engine import Engine, rdb_position
-from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
 from pycluster.node.obsolete_files import migrate_markers
+from pycluster.node.set_aside import aof_files, set_aside, set_aside_files
 from pycluster.runtime import clock
 
 if TYPE_CHECKING:
@@ -39,17 +40,26 @@ class StoredData(NamedTuple):
         position: Its replication position. None if the file records no position, like files written by other
             servers.
         written_ms: The time of the last modification, in Unix milliseconds.
+        files: The files of the append-only file. Empty if its manifest is corrupt.
     """
 
     name: str
     path: Path | None
     position: ReplicationPosition | None
     written_ms: int
+    files: Sequence[Path] = ()
 
     @property
     def shard_id(self) -> str:
         """The shard that the data belongs to. Empty if it is unknown or the data is not from a cluster."""
         return "" if self.position is None else self.position[3]
+
+    def has_same_position(self, other: StoredData) -> bool:
+        """Return whether this data is known to equal `other`."""
+        if self.position is None or other.position is None:
+            return False
+        # The version advances without any write.
+        return self.position[1:] == other.position[1:]
 
     def is_newer_than(self, other: StoredData) -> bool:
         """Return whether this data is known to be newer than `other`."""
@@ -73,30 +83,52 @@ def find_stored_data(
     """Return the data that a node must load from `directory` at startup, or None if there is none.
 
     The settings determine the file, unless another file is known to be newer. If ``is_member`` is true, the
-    restart file of the previous incarnation is considered too. ``former_shards`` lists shards that the node
-    no longer belongs to; their data is used only as a last resort.
+    snapshot of the previous incarnation's shutdown is considered too. ``former_shards`` lists shards that the
+    node no longer belongs to; their data is used only as a last resort.
 
     Raises:
-        OSError: a file cannot be read, or one that release 0.7.0 marked as obsolete cannot be moved.
+        OSError: a file cannot be read, or cannot be moved aside.
     """
     settings = engine.config_get("*")
     if is_member:
         migrate_markers(directory / settings["dbfilename"], settings["appenddirname"])
     dump = _inspect_rdb(directory / settings["dbfilename"])
     aof, is_aof_enabled = _inspect_aof(engine), settings["appendonly"] == "yes"
-    restart_file = _inspect_rdb(directory / RESTART_FILE_NAME) if is_member else None
+    final = [_inspect_rdb(directory / name) for name in (RESTART_FILE_NAME, SHUTDOWN_FILE_NAME) if is_member]
     if not is_aof_enabled and aof is not None and aof.position is None:
         log.info("not loading %s: appendonly is no", AOF_DISPLAY_NAME)
         aof = None
-    candidates = [restart_file, aof, dump] if is_aof_enabled else [restart_file, dump, aof]
+    candidates = [*final, aof, dump] if is_aof_enabled else [*final, dump, aof]
     found = [each for each in candidates if each is not None]
     best = newest_stored_data([each for each in found if each.shard_id not in former_shards] or found)
-    if best is aof is not None and dump is not None:
-        if dump.position is None:
-            log.warning(DUMP_IGNORED_WARNING, dump.path, settings["appenddirname"])
-        else:
-            log.info("not loading %s: it is not newer than %s", dump.path, AOF_DISPLAY_NAME)
+    folder, prefix = directory / settings["appenddirname"], settings["appendfilename"]
+    if best is not None and dump is not None and dump.path is not None and best is not dump:
+        is_known = dump.shard_id in ("", best.shard_id) or dump.shard_id in former_shards
+        if dump.position is not None and is_known:
+            log.info("not loading %s: it is not newer than %s", dump.path, best.name)
+        elif not is_member:
+            log.warning(DUMP_IGNORED_WARNING, dump.path, folder.name)
+        elif not any(map(dump.path.samefile, best.files)):
+            set_aside(dump.path, f"{best.name} takes precedence, but is not known to be newer")
+    if is_aof_enabled:
+        _set_aside_aof_files(folder, prefix, aof, best)
     return best
+
+
+def _set_aside_aof_files(folder: Path, prefix: str, aof: StoredData | None, best: StoredData | None) -> None:
+    """Set aside the AOF if a different snapshot replaces it, and otherwise the files that its manifest omits.
+
+    An older AOF is not redundant: a user may have cut it to undo a command.
+    """
+    manifest, files = folder / f"{prefix}.manifest", aof_files(folder, prefix)
+    text = manifest.read_text(errors="replace") if manifest.is_file() else ""
+    is_replaced = aof is not best and manifest.is_file()
+    if is_replaced and aof is not None and best is not None and not aof.has_same_position(best):
+        listed = (folder / path.name for path in aof.files)
+        set_aside_files(folder, [manifest, *filter(Path.exists, {*files, *listed})], f"{best.name} is newer")
+    elif aof is None or aof.files:
+        unlisted = [path for path in files if path.name not in text]
+        set_aside_files(folder, unlisted, "its manifest does not list these files")
 
 
 def newest_stored_data(found: Iterable[StoredData]) -> StoredData | None:
@@ -147,7 +179,13 @@ def _inspect_aof(engine: Engine) -> StoredData | None:
     if stored is None:
         return None
     written_ms = _latest_mtime_ms(stored["files"])
-    return StoredData(name=AOF_DISPLAY_NAME, path=None, position=stored["place"], written_ms=written_ms)
+    return StoredData(
+        name=AOF_DISPLAY_NAME,
+        path=None,
+        position=stored["place"],
+        written_ms=written_ms,
+        files=stored["files"],
+    )
 
 
 def _latest_mtime_ms(paths: Iterable[Path]) -> int:

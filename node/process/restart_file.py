@@ -1,17 +1,18 @@
-"""The restart file: a snapshot that a node leaves for its next incarnation when no other node has the
-data.
+"""The snapshots that a node leaves for its next incarnation: if no other node has the data, or if it is a
+cache.
 
-The next incarnation deletes the file once it has rejoined the shard.
+The next incarnation deletes such a file once it has rejoined the shard.
 """
 
 import logging
+import os
 from pathlib import Path
 from typing import Protocol
 
 import trio
 
 from pycluster.node._engine import Engine
-from pycluster.node.file_names import RESTART_FILE_NAME
+from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
 from pycluster.node.process.turns import TurnNotifier
 
 log = logging.getLogger(__name__)
@@ -25,7 +26,7 @@ class ShardState(Protocol):
 
 
 class RestartFile:
-    """Removes the restart file once it is no longer needed.
+    """Removes the snapshot of the last shutdown once it is no longer needed.
 
     Args:
         directory: The node's directory.
@@ -35,7 +36,7 @@ class RestartFile:
     """
 
     def __init__(self, directory: Path, engine: Engine, shard_state: ShardState, turns: TurnNotifier) -> None:
-        self._path = directory / RESTART_FILE_NAME
+        self._paths = (directory / RESTART_FILE_NAME, directory / SHUTDOWN_FILE_NAME)
         self._engine = engine
         self._shard_state = shard_state
         self._turns = turns
@@ -44,23 +45,30 @@ class RestartFile:
         """Remove the file once the node is a primary or a synced replica, and its regular files have the
         data.
         """
-        if not self._path.exists():
+        # A reused file replaces the regular one, so the newer file comes last.
+        if not (paths := sorted(filter(Path.exists, self._paths), key=os.path.getmtime)):
             return
         # Until then, the next start needs the file, even after a crash.
         await wait_until_primary_or_synced(self._engine, self._shard_state)
         settings = self._engine.config_get("*")
-        # A thread could delete or replace a newer snapshot, so these calls block the event loop.
-        try:
-            if settings["appendonly"] == "yes":
-                await self._turns.wait_for_disk(lambda: not self._engine.is_aof_base_missing)
-                self._path.unlink()
-            elif settings["save"] and self._engine.replication()["role"] == "primary":
-                # Reuse the file as the regular RDB file instead of saving again.
-                self._path.replace(self._path.with_name(settings["dbfilename"]))
-            else:
-                self._path.unlink()
-        except OSError as exc:
-            log.error("cannot remove %s: %s", self._path, exc)
+        has_aof = settings["appendonly"] == "yes"
+        if has_aof:
+            await self._turns.wait_for_disk(lambda: not self._engine.is_aof_base_missing)
+        # Reuse the file as the regular RDB file instead of saving again.
+        is_reused = not has_aof and settings["save"] and self._engine.replication()["role"] == "primary"
+        for path in paths:
+            _remove(path, settings["dbfilename"] if is_reused else None)
+
+
+def _remove(path: Path, new_name: str | None) -> None:
+    # A thread could delete or replace a newer snapshot, so these calls block the event loop.
+    try:
+        if new_name is None:
+            path.unlink()
+        else:
+            path.replace(path.with_name(new_name))
+    except OSError as exc:
+        log.error("cannot remove %s: %s", path, exc)
 
 
 async def wait_until_primary_or_synced(engine: Engine, shard_state: ShardState) -> None:

@@ -45,6 +45,14 @@ class Cluster(Protocol):
         """Whether the shard's primary is determined."""
 
     @property
+    def has_damaged_files(self) -> bool:
+        """Whether the node lacks its data, because it could not load a file."""
+
+    @property
+    def cache_file_name(self) -> str | None:
+        """The file that a cache with the default persistence writes at every stop. None for other nodes."""
+
+    @property
     def restart_file_name(self) -> str | None:
         """The file for data that no other node has. The next incarnation loads this file. None means the
         regular RDB file.
@@ -117,7 +125,7 @@ class Shutdown:
         """Shut the node down. Return False if it keeps running because the save failed or the shutdown was
         aborted.
         """
-        if self._engine.is_loading:
+        if self._engine.is_loading or (self._cluster is not None and self._cluster.has_damaged_files):
             # Saving now would overwrite the complete files with partially loaded data.
             request = attrs.evolve(request, save=False, now=True)
         promotions = 0
@@ -233,6 +241,8 @@ class Shutdown:
             return False
         if request.save or (request.save is None and self._setting("save")):
             return await self._save(None)
+        if request.save is None and self._cluster is not None and (name := self._cluster.cache_file_name):
+            return await self._save(name)
         skip_save = request.save is False or handoff is _HandoffResult.PRIMARY_ELSEWHERE
         if skip_save or self._has_append_only_file:
             return True

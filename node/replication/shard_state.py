@@ -18,9 +18,10 @@ from pycluster.cluster.messages.incarnations import (
     NodeDirective,
     ReplicationState,
 )
+from pycluster.cluster.shard_kind import PersistenceDefault
 from pycluster.cluster.view import ShardId
 from pycluster.node._engine import Engine
-from pycluster.node.persistence_default import is_cache_node
+from pycluster.node.persistence_default import is_cache_node, persistence_default
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
@@ -82,7 +83,7 @@ class ShardState:
         self._link = link
         self._turns = turns
         self._written_ms = written_ms
-        self._is_linked = self._has_synced = False
+        self._is_linked = self._has_synced = self._has_rejoined = False
         self._is_loaded = self._is_primary = False
         self._primary_run_id: RunId | None = None
         self._entry_version = 0
@@ -99,11 +100,20 @@ class ShardState:
         self.settings_version: int | None = None
         self.files_settings_version: int | None = None
         self.obsolete_cutoff = (0, 0)
+        self.has_damaged_files = False
+        """Whether a file could not be loaded, and no primary has replaced its data yet."""
+        self.is_from_shutdown = False
+        """Whether the data is from a cache's clean stop, and the node has not rejoined its shard yet."""
         self.discard_requested = trio.Event()
         """Set when the coordinator has found that the loaded data is a leftover."""
         self.backfills = BackfillMonitor(engine)
         self.changed = trio.Event()
         """Set, and then replaced, when the result of :meth:`replication_state` may have changed."""
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the node has loaded its files."""
+        return self._is_loaded
 
     @property
     def is_fenced(self) -> bool:
@@ -115,6 +125,11 @@ class ShardState:
         """Whether the shard has a primary and no failover or switchover is in progress."""
         return self._primary_run_id is not None and not (self._fence_version or self._pause_version)
 
+    @property
+    def shard_id(self) -> ShardId:
+        """The node's shard. Empty before the first view."""
+        return self._shard_id
+
     def replication_state(self) -> ReplicationState | None:
         """Return the replication state to report to the bus, or None while files are loading."""
         if not self._is_loaded:
@@ -124,8 +139,8 @@ class ShardState:
         is_syncing, probe = is_loading or state.get("link") == "loading", self.reachability.report
         is_persistent = has_persistence(self._engine)
         evicts_any_key = is_cache_node(self._engine)
-        if self._origin.is_foreign:
-            # The data is from another shard, so report no replication position.
+        if self._origin.is_foreign or self.has_damaged_files:
+            # The data is incomplete or from another shard, so report no replication position.
             return ReplicationState(
                 fence_version=self._fence_version,
                 pause_version=self._pause_version,
@@ -133,6 +148,7 @@ class ShardState:
                 is_syncing=is_syncing,
                 probe=probe,
                 is_memory_only=not is_persistent and not self._engine.dbsize(),
+                has_damaged_files=self.has_damaged_files,
                 evicts_any_key=evicts_any_key,
                 settings_version=self.settings_version,
             )
@@ -162,12 +178,18 @@ class ShardState:
             save=self.saver.report,
             is_memory_only=not is_persistent and (self._has_synced or self._written_ms is None),
             has_persistence=is_persistent,
+            is_live_cache=self._is_live_cache,
+            is_from_shutdown=self.is_from_shutdown,
             files_settings_version=self.files_settings_version,
             obsolete_version=self.obsolete_cutoff[0],
             obsolete_offset=self.obsolete_cutoff[1],
             evicts_any_key=evicts_any_key,
             settings_version=self.settings_version,
         )
+
+    @property
+    def _is_live_cache(self) -> bool:
+        return self._has_rejoined and persistence_default(self._engine) is PersistenceDefault.CACHE
 
     def report_state_change(self) -> None:
         """Report the new state after the replication link went up or down, loading finished or settings
@@ -185,6 +207,8 @@ class ShardState:
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked or self._is_primary:
             self.files_settings_version, self.obsolete_cutoff = None, (0, 0)
+            self.has_damaged_files = self.is_from_shutdown = False
+            self._has_rejoined = True
         if is_linked and not self._is_linked:
             self._has_synced = True
             self._origin.record_complete_copy()
@@ -204,7 +228,8 @@ class ShardState:
                 self._export.handle_directive(directive)
             return
         if directive.discards_leftovers:
-            if self.files_settings_version is not None:
+            is_from_files = self.files_settings_version is not None or self.is_from_shutdown
+            if is_from_files or (self._is_live_cache and not (self._is_linked or self._is_primary)):
                 self.discard_requested.set()
             return
         if directive.save is not None:

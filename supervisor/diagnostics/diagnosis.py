@@ -17,7 +17,11 @@ from pycluster.supervisor.diagnostics.checks.cluster_checks import check_indexes
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.delay_checks import check_cpu_quota, check_delays
 from pycluster.supervisor.diagnostics.checks.duty_checks import check_backups, check_duties, check_followers
-from pycluster.supervisor.diagnostics.checks.file_checks import check_files, read_cluster_files
+from pycluster.supervisor.diagnostics.checks.file_checks import (
+    check_damaged_files,
+    check_files,
+    read_cluster_files,
+)
 from pycluster.supervisor.diagnostics.checks.host_checks import (
     check_hosts,
     check_lease_expiries,
@@ -46,7 +50,7 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.monitoring.sample import locate_node
 
 _CAUSES_FIRST = (
-    *("state", "disk", "stalled-disk", "slow-disk", "cpu-quota", "slow-cpu"),
+    *("state", "damaged-file", "disk", "stalled-disk", "slow-disk", "cpu-quota", "slow-cpu"),
     *("secret", "certificate", "second-cluster", "replaced", "supervisor"),
     *("bus-port", "host-away", "bus-link", "trouble", "silent", "quorum", "proxy", "proxy-crash"),
     *("client-limit", "no-owner", "waits", "replication"),
@@ -151,6 +155,7 @@ def _query(
 
 def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
     yield from check_disk_and_certificate(host.directory, host.config, cluster.format_cmd)
+    yield from check_damaged_files(host.directory, cluster)
     yield from check_processes(host, cluster, supervisor)
     yield from check_cpu_quota(host, cluster)
     yield from check_lease_expiries(host.directory.path, cluster.format_cmd)

@@ -1,9 +1,11 @@
-"""Detects a running node whose data should be on disk but is not."""
+"""Detects a running node whose data should be on disk but is not, and files that nodes did not load."""
 
 import os
 from pathlib import Path
 
+from pycluster.node.file_names import DAMAGED_SUFFIX
 from pycluster.node.obsolete_files import is_moved_aside
+from pycluster.node.set_aside import set_aside_paths
 from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -34,3 +36,20 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
     if has_file or awaits_first_save or not settings.get("save", "").strip():
         return ""
     return "has keys that are not on disk: its RDB snapshot is missing"
+
+
+def set_aside_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Name the data files that this host's nodes keep, but do not load. Blocks."""
+    lines = []
+    for plan in config.active_nodes:
+        folder = directory.node_directory(plan)
+        lines += (
+            f"warning: {plan.name} could not load a damaged file, and has set it aside as {path}"
+            for path in sorted(folder.glob(f"*{DAMAGED_SUFFIX}"))
+        )
+        lines += (
+            f"warning: {plan.name} has set aside {path}, which may hold data that the cluster lacks; the "
+            "node's log has the reason. Import its keys if you need them, and then delete it"
+            for path in set_aside_paths(folder)
+        )
+    return lines

@@ -16,6 +16,7 @@ from pycluster.supervisor.changes.launch import DirectoryClaim
 from pycluster.supervisor.diagnostics.diagnosis import outage_warnings
 from pycluster.supervisor.diagnostics.outage import Outage
 from pycluster.supervisor.duties.follower_manager import StartResult
+from pycluster.supervisor.monitoring.data_files import set_aside_warnings
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.runner.display import Display
@@ -50,8 +51,15 @@ async def announce(
     if awaited := startup.awaited_hosts:
         report = Outage(awaited).applied_to(report)
     display.show_ready(
-        report, problem=problem, awaited_hosts=awaited, unwritten=unwritten, forwarders=forwarders
+        report,
+        problem=problem,
+        awaited_hosts=awaited,
+        is_data_missing=bool(startup.awaited_repairs),
+        unwritten=unwritten,
+        forwarders=forwarders,
     )
+    for line in await trio.to_thread.run_sync(set_aside_warnings, directory, host.tree.config):
+        display.show_note(line)
     if not (awaited or host.startup.stop_requested.is_set()):
         for line in await trio.to_thread.run_sync(outage_warnings, HostState(directory, host.tree.config)):
             display.show_note(line)

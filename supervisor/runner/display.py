@@ -83,14 +83,16 @@ class Display(ABC):
         *,
         problem: str = "",
         awaited_hosts: str = "",
+        is_data_missing: bool = False,
         unwritten: Sequence[str] = (),
         forwarders: Sequence[ClientCapacity] = (),
     ) -> None:
         """Show the final table and the connection instructions once startup is complete.
 
-        `problem` explains why some nodes are not serving. `awaited_hosts` names the other hosts that all
-        nodes are waiting for. `unwritten` lists the nodes that failed to write a newly required persistence
-        file. `forwarders` has the capacities of the proxy and the relay.
+        `problem` explains why some nodes are not serving; with `is_data_missing`, no other node serves their
+        data. `awaited_hosts` names the other hosts that all nodes are waiting for. `unwritten` lists the
+        nodes that failed to write a newly required persistence file. `forwarders` has the capacities of the
+        proxy and the relay.
         """
         self._finish_table(report)
         self._is_ready = True
@@ -99,9 +101,8 @@ class Display(ABC):
             serving = sum(node.state == SERVING for node in report.nodes) if problem else len(report.nodes)
             count = "1 node is serving" if serving == 1 else f"{serving} nodes are serving"
             connect = connection_instructions(report, self._options.credentials, self._options.cli_command)
-            degraded_note = (
-                f", and all data is available without the remaining nodes\n{problem}" if problem else ""
-            )
+            available = "" if is_data_missing else ", and all data is available without the remaining nodes"
+            degraded_note = f"{available}\n{problem}" if problem else ""
             state = f"{count} after {took_s:.2f} s{degraded_note}"
             if awaited_hosts:
                 state = f"this host is up and will serve once the other hosts are reachable\n{awaited_hosts}"

@@ -10,13 +10,17 @@ import attrs
 import trio
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.controller.failover_waits import REPAIR_WAIT
 from pycluster.cluster.map.lost_hosts import slot_recipients
+from pycluster.cluster.view import Health
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.hosts import lease_problem
 from pycluster.supervisor.diagnostics.outage import REMOVAL, find_outage, without_serving_state
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots, unassigned_slots
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S
+from pycluster.supervisor.monitoring.connections.bus_watchdog import BusUnresponsiveError, query_bus_status
 from pycluster.supervisor.monitoring.convergence import wait_for_first_sync
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.monitoring.report.report import STARTING, ClusterReport
@@ -45,6 +49,8 @@ FAILOVER_GRACE_S = 5
 POLL_INTERVAL_S = 0.25
 # Enough time for hosts that start together to find each other.
 HOST_DISCOVERY_GRACE_S = 10
+# Most starts have ended by then, so they do not query the bus for damaged files.
+REPAIR_CHECK_DELAY_S = 2
 
 
 class StartupMonitor:
@@ -69,6 +75,8 @@ class StartupMonitor:
         """Set when the supervisor must stop, which ends all waits."""
         self.awaited_hosts = ""
         """Describes the other hosts that the nodes are waiting for, if that is what blocks startup."""
+        self.awaited_repairs = ""
+        """Describes the shards without an intact copy, if all other shards serve."""
 
     def handle(self, each: Child, event: ChildEvent) -> None:
         """Handle a child's lifecycle event during startup."""
@@ -77,21 +85,29 @@ class StartupMonitor:
             self._crash_looping.set()
 
     async def wait(self) -> str:
-        """Wait until the cluster serves, is only waiting for other hosts, or a stop is requested.
+        """Wait until the cluster serves, is only waiting for other hosts or repairs, or a stop is requested.
 
         Returns:
-            The problem of any failed nodes whose data is served by other nodes; empty if all nodes serve.
+            `awaited_repairs`, or the problem of any failed nodes whose data is served by other nodes; empty
+            if all nodes serve.
 
         Raises:
             StartError: the cluster failed to start.
         """
         await self.wait_any(FIRST_PROCESS_TIMEOUT_S, self._first_event.wait)
-        conditions = (self._crash_looping.wait, self._tree.wait_serving, self._wait_blocked_on_hosts)
+        conditions = (
+            self._crash_looping.wait,
+            self._tree.wait_serving,
+            self._wait_blocked_on_hosts,
+            self._wait_blocked_on_repairs,
+        )
         remaining_s = start_timeout_s(len(self._tree.nodes))
         while remaining_s > 0 and not (
             self._tree.is_serving or self.stop_requested.is_set() or self._crash_looping.is_set()
         ):
             await self.wait_any(remaining_s, *conditions)
+            if self.awaited_repairs:
+                return self.awaited_repairs
             remaining_s = 0 if self.awaited_hosts else self._timeout_extension_s()
         if self._tree.is_serving or self.awaited_hosts or self.stop_requested.is_set():
             return ""
@@ -165,6 +181,35 @@ class StartupMonitor:
                 self.awaited_hosts = awaited_hosts
                 return
             await trio.sleep(POLL_INTERVAL_S)
+
+    async def _wait_blocked_on_repairs(self) -> None:
+        """Return once only shards without an intact copy keep nodes from serving."""
+        await trio.sleep(REPAIR_CHECK_DELAY_S)
+        while not (problem := await self._repair_problem()):  # noqa: ASYNC110 - the bus sends no event
+            await trio.sleep(POLL_INTERVAL_S)
+        self.awaited_repairs = problem
+
+    async def _repair_problem(self) -> str:
+        if not self._all_processes_running():
+            return ""
+        try:
+            bus = await query_bus_status(self._directory.bus_socket, with_nodes=True, timeout_s=BUS_TIMEOUT_S)
+        except BusUnresponsiveError as exc:
+            log.debug("cannot check for damaged files: %s", exc)
+            return ""
+        records = {each.record.node_id: each.record for each in bus.nodes}
+        waits = {each.shard_id: each.waits_for for each in records.values() if REPAIR_WAIT in each.waits_for}
+        needs_all = self._tree.config.settings.get("cluster-require-full-coverage") == "yes"
+        for node in self._tree.nodes:
+            record = None if node.plan is None else records.get(node.plan.node_id)
+            if record is None or record.health is not Health.ONLINE:
+                return ""
+            if not (node.serving.is_set() or record.shard_id in waits or needs_all):
+                return ""
+        status = format_command("status", self._directory.path)
+        return "\n".join(
+            f"a shard is DOWN and waits for {each}; run `{status}` for the command" for each in waits.values()
+        )
 
     def _coverage_problem(self) -> str:
         """Describe lost slots that keep all nodes from serving. `recover` needs a running supervisor."""

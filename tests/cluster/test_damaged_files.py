@@ -1,65 +1,152 @@
-"""A cluster starts although one node's files are corrupt or missing, if another node has the data."""
+"""A cluster starts although data files are damaged, and no start destroys a file."""
 
+import os
 import shutil
 from collections.abc import Callable
+from pathlib import Path
+from typing import Any
 
 import pytest
 import redis
+from support.advice import advised_commands, follow_advice
 from support.command_line import CommandLine
+from support.crashes import crash_host
 from support.waiting import wait_until
 
-from pycluster.chaos.boot import record_holder
-from pycluster.chaos.signals import stop_processes
-
 Up = Callable[..., int]
+AOF = ("--appendonly", "yes")
+SNAPSHOTS = ("--save", "3600 1")
+JOBS = 100
+FIRST_SHARD_KEY, SECOND_SHARD_KEY = "b", "a"
 
 
-@pytest.mark.extended
-def test_replica_is_promoted_if_the_primary_cannot_load_its_files(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=2, replicas=1)
-    with redis.Redis(port=port) as primary:
-        assert primary.set("key", "value")
-        assert primary.wait(1, 0) == 1
-    command_line.succeed("down")
-    dump = command_line.path / "nodes" / str(port) / "dump.rdb"
-    dump.write_bytes(dump.read_bytes()[:-20])
-    output = command_line.succeed("up", "--detach")
-    assert "1 node is serving" in output
-    assert f"{port} keeps crashing" in output
-    assert redis.Redis(port=port + 1).get("key") == b"value"
-    assert command_line.complete_status()["state"] == "degraded"
-    # Without the corrupt file, the node starts and does a full sync.
-    dump.unlink()
-    wait_until(lambda: command_line.status()["state"] == "ok", "the node's recovery")
-    command_line.succeed("down")
-    shutil.rmtree(dump.parent)
-    assert "2 nodes are serving" in command_line.succeed("up", "--detach")
-    assert redis.Redis(port=port + 1).get("key") == b"value"
+def folder(cli: CommandLine, port: int) -> Path:
+    return cli.path / "nodes" / str(port)
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("is_repaired", [True, False])
-def test_older_snapshot_does_not_replace_that_of_a_crashed_primary_that_cannot_start(
-    up: Up, command_line: CommandLine, *, is_repaired: bool
-) -> None:
-    port = up(nodes=2, replicas=1)
-    with redis.Redis(port=port) as primary, redis.Redis(port=port + 1) as replica:
-        primary.set("key", "old")
-        assert primary.wait(1, 0) == 1
-        replica.save()
-        primary.set("key", "new")
-        primary.save()
-    directory = command_line.directory
-    records = (directory.bus_pid_file, *map(directory.node_record_file, command_line.config.nodes))
-    assert stop_processes(command_line.supervisor, *filter(None, map(record_holder, records)))
-    dump = command_line.path / "nodes" / str(port) / "dump.rdb"
-    intact = dump.read_bytes()
-    dump.write_bytes(intact[:-20])
-    failed = command_line.run("up", "--detach")
-    assert (failed.returncode, f"pycluster: {port} keeps crashing" in failed.stderr) == (1, True)
-    if is_repaired:
-        dump.write_bytes(intact)
+def connect(port: int) -> Any:
+    return redis.Redis(port=port, decode_responses=True)
+
+
+def push_jobs(port: int, *, replicas: int) -> None:
+    with connect(port) as primary:
+        for number in range(JOBS):
+            primary.rpush(FIRST_SHARD_KEY, f"job {number} ")
+        assert primary.wait(replicas, 0) == replicas
+        if primary.info()["aof_enabled"]:
+            assert primary.waitaof(1, replicas, 0) == [1, replicas]
+
+
+def damage(node: Path, part: str) -> None:
+    """Damage a part of a node's files. In the log, the damage is at the end of job 49."""
+    if part == "snapshot":
+        (node / "dump.rdb").write_bytes((node / "dump.rdb").read_bytes()[:-20])
+        return
+    [log] = (each for each in node.glob("appendonlydir/*.incr.aof") if b"job 49 " in each.read_bytes())
+    if part == "log":
+        log.write_bytes(log.read_bytes().replace(b"job 49 \r\n", bytes(9)))
+    elif part == "manifest":
+        (log.parent / "appendonly.aof.manifest").write_bytes(bytes(64))
     else:
-        dump.unlink()
+        log.unlink()
+
+
+def job_count(cli: CommandLine) -> int:
+    return int(cli.succeed("cli", "--raw", "LLEN", FIRST_SHARD_KEY))
+
+
+@pytest.mark.gate_cases("log-primary")
+@pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
+@pytest.mark.parametrize("part", ["log", "manifest", "missing-file", "snapshot"])
+def test_intact_copy_replaces_a_damaged_one(up: Up, command_line: CommandLine, part: str, index: int) -> None:
+    port = up(*(SNAPSHOTS if part == "snapshot" else AOF), nodes=2, replicas=1)
+    push_jobs(port, replicas=1)
+    if part == "snapshot":
+        command_line.succeed("down")
+    else:
+        crash_host(command_line)
+    node = folder(command_line, port + index)
+    damage(node, part)
+    output = command_line.succeed("up", "--detach")
+    assert "2 nodes are serving" in output
+    assert f"{node}/" in output
+    assert connect(port + 1 - index).role()[0] == "master"
+    assert job_count(command_line) == JOBS
+    wait_until(lambda: list(node.glob("*.set-aside-1")), "the end of the damaged node's sync")
+    assert not list(node.glob("*.damaged"))
+    # The repaired node's own files now suffice.
+    command_line.succeed("down")
+    shutil.rmtree(folder(command_line, port + 1 - index))
     command_line.succeed("up", "--detach")
-    assert command_line.succeed("cli", "--raw", "GET", "key").strip() == ("new" if is_repaired else "old")
+    assert job_count(command_line) == JOBS
+
+
+@pytest.mark.gate_cases("log")
+@pytest.mark.parametrize(("part", "jobs"), [("log", 49), ("snapshot", 0)], ids=["log", "snapshot"])
+def test_other_shards_serve_until_the_advised_repair(
+    up: Up, command_line: CommandLine, part: str, jobs: int
+) -> None:
+    port = up(*(SNAPSHOTS if part == "snapshot" else AOF), nodes=2)
+    push_jobs(port, replicas=0)
+    connect(port + 1).set(SECOND_SHARD_KEY, "kept")
+    command_line.succeed("down")
+    node = folder(command_line, port)
+    if part == "log":
+        (node / "dump.rdb").unlink(missing_ok=True)
+    damage(node, part)
+    assert "a shard is DOWN" in command_line.succeed("up", "--detach")
+    assert connect(port + 1).get(SECOND_SHARD_KEY) == "kept"
+    with pytest.raises(redis.RedisError, match="damaged data files"):
+        connect(port).llen(FIRST_SHARD_KEY)
+    follow_advice(command_line, "cannot load its damaged", source="status", stdin="y\n")
+    assert job_count(command_line) == jobs
+    command_line.wait_until_healthy()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
+def test_empty_node_does_not_replace_a_damaged_one(up: Up, command_line: CommandLine, index: int) -> None:
+    port = up(*SNAPSHOTS, nodes=2, replicas=1)
+    push_jobs(port, replicas=1)
+    command_line.succeed("down")
+    node = folder(command_line, port + index)
+    intact = (node / "dump.rdb").read_bytes()
+    damage(node, "snapshot")
+    (folder(command_line, port + 1 - index) / "dump.rdb").unlink()
+    for _ in range(2):
+        command_line.succeed("down")
+        assert "a shard is DOWN" in command_line.succeed("up", "--detach")
+    (node / "dump.rdb.damaged").write_bytes(intact)
+    command_line.shell(advised_commands(command_line, "cannot load its damaged", source="status")[-2])
+    assert job_count(command_line) == JOBS
+
+
+@pytest.mark.extended("test_aof_that_a_snapshot_replaces_is_set_aside_within_a_limit")
+def test_log_that_was_cut_before_a_flush_is_set_aside(up: Up, command_line: CommandLine) -> None:
+    port = up(*AOF, *SNAPSHOTS, nodes=1)
+    push_jobs(port, replicas=0)
+    connect(port).flushall()
+    command_line.succeed("down")
+    [log] = folder(command_line, port).glob("appendonlydir/*.incr.aof")
+    cut = b"".join(log.read_bytes().partition(b"job 99 \r\n")[:2])
+    log.write_bytes(cut)
+    aside = folder(command_line, port) / "appendonlydir.set-aside-1"
+    assert f"has set aside {aside}" in command_line.succeed("up", "--detach")
+    assert (aside / log.name).read_bytes() == cut
+
+
+@pytest.mark.extended
+def test_copied_snapshot_is_set_aside_before_a_full_sync(up: Up, command_line: CommandLine) -> None:
+    port = up(*SNAPSHOTS, nodes=2, replicas=1)
+    push_jobs(port, replicas=1)
+    command_line.succeed("down")
+    node = folder(command_line, port + 1)
+    # A snapshot of another server, with one key and without a checksum.
+    copied = b"REDIS0009\xfe\x00\x00\x01k\x01v\xff" + bytes(8)
+    (node / "dump.rdb").write_bytes(copied)
+    primary = folder(command_line, port) / "dump.rdb"
+    older_s = primary.stat().st_mtime - 3_600
+    os.utime(node / "dump.rdb", (older_s, older_s))
+    assert "has set aside" in command_line.succeed("up", "--detach")
+    assert job_count(command_line) == JOBS
+    assert (node / "dump.rdb.set-aside-1").read_bytes() == copied

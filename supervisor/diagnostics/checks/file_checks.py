@@ -8,9 +8,12 @@ import attrs
 
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.view import ClusterView
+from pycluster.node.file_names import DAMAGED_SUFFIX
+from pycluster.node.set_aside import next_set_aside_path
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.remedies import (
     CommandFormatter,
     restart_cluster_remedy,
@@ -19,6 +22,7 @@ from pycluster.supervisor.diagnostics.checks.remedies import (
 )
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import state_file_problem
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.hints import down_warning, program_name
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.wording import join_truncated
@@ -71,6 +75,35 @@ def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[F
                 restart_node_remedy(name, format_cmd) if files.is_up else start_cluster_remedy(format_cmd)
             )
             yield Finding("kept-view", name, problem, remedy)
+
+
+def check_damaged_files(directory: ClusterDirectory, cluster: CheckContext) -> Iterator[Finding]:
+    """Report the data files that this host's nodes could not load, unless a sync is replacing them."""
+    for plan, reply in cluster.local_replies:
+        if reply.link in ("up", "sync") or reply.is_loading:
+            continue
+        for path in sorted(directory.node_directory(plan).glob(f"*{DAMAGED_SUFFIX}")):
+            logs = cluster.format_cmd(f"logs {plan.name}")
+            problem = f"cannot load its damaged {path.stem}, and has no primary to copy: see `{logs}`"
+            remedy = _repair_remedy(path, cluster.format_cmd(f"restart {plan.name}"))
+            yield Finding("damaged-file", plan.name, problem, remedy, explains=(plan.node_id,))
+
+
+def _repair_remedy(path: Path, restart: str) -> Remedy:
+    aside = next_set_aside_path(path.with_suffix(""))
+    give_up = f"{shlex.join(('mv', str(path), str(aside)))} && {restart}"
+    if manifest := next((each for each in path.glob("*.manifest") if "temp-" not in each.name), None):
+        action = (
+            "unless another node of the shard has an intact copy, cut the file at the damage, which loses "
+            f"the later writes (if it cannot be repaired, `{give_up}` gives up all its data)"
+        )
+        fix = f"{program_name()} check --fix {shlex.quote(str(manifest))}"
+        return Remedy(action, f"{fix} && {restart}", needs_supervisor=True)
+    action = (
+        f"unless another node of the shard has an intact copy, replace {path} and run `{restart}`, or give "
+        "up its data"
+    )
+    return Remedy(action, give_up, needs_supervisor=True)
 
 
 def _check_node_lists(

@@ -31,6 +31,7 @@ class FakeEngine(EngineStandIn):
             "appendonly": self.appendonly,
             "dbfilename": DUMP,
             "appenddirname": "appendonlydir",
+            "appendfilename": "appendonly.aof",
             "save": self.save,
         }
 
@@ -73,8 +74,8 @@ def test_the_latest_data_is_loaded(
     expected_with_aof: str,
     expected_without_aof: str,
 ) -> None:
-    write_snapshot(tmp_path / DUMP, dump)
     for appendonly, expected in {"yes": expected_with_aof, "no": expected_without_aof}.items():
+        write_snapshot(tmp_path / DUMP, dump)
         engine = FakeEngine(appendonly, {"files": [], "place": aof})
         found = loading.find_stored_data(engine, tmp_path, is_member=True, former_shards={FORMER_SHARD})
         assert found is not None
@@ -101,3 +102,51 @@ def test_data_from_a_former_shard_is_loaded_as_a_last_resort(tmp_path: Path) -> 
     found = loading.find_stored_data(FakeEngine(), tmp_path, is_member=True, former_shards={FORMER_SHARD})
     assert found is not None
     assert found.shard_id == FORMER_SHARD
+
+
+def write_aof(directory: Path, *, is_listed: bool = True) -> Path:
+    """Write an AOF of one file, and return that file."""
+    file = directory / "appendonlydir" / "appendonly.aof.1.incr.aof"
+    file.parent.mkdir(exist_ok=True)
+    file.write_bytes(b"*1\r\n$4\r\nPING\r\n")
+    if is_listed:
+        file.with_name("appendonly.aof.manifest").write_text(f"file {file.name} seq 1 type i\n")
+    return file
+
+
+def set_aside_names(directory: Path) -> list[str]:
+    paths = (*directory.glob("*.set-aside-*"), *directory.glob("*.set-aside-*/*"))
+    return sorted(str(path.relative_to(directory)) for path in paths if path.is_file())
+
+
+def test_aof_that_a_snapshot_replaces_is_set_aside_within_a_limit(tmp_path: Path) -> None:
+    write_snapshot(tmp_path / DUMP, (3, FIRST, 9, SHARD))
+    for _ in range(5):
+        engine = FakeEngine("yes", {"files": [write_aof(tmp_path)], "place": (3, FIRST, 8, SHARD)})
+        loading.find_stored_data(engine, tmp_path)
+    assert set_aside_names(tmp_path) == [
+        f"appendonlydir.set-aside-{number}/appendonly.aof.{suffix}"
+        for number in (3, 4, 5)
+        for suffix in ("1.incr.aof", "manifest")
+    ]
+
+
+def test_aof_without_a_manifest_is_set_aside_but_not_that_of_another_node(tmp_path: Path) -> None:
+    file = write_aof(tmp_path, is_listed=False)
+    file.with_name("other.aof.1.incr.aof").write_bytes(b"*")
+    assert loading.find_stored_data(FakeEngine("yes"), tmp_path) is None
+    assert set_aside_names(tmp_path) == [f"appendonlydir.set-aside-1/{file.name}"]
+
+
+@pytest.mark.parametrize(
+    ("position", "is_set_aside"),
+    [(None, True), ((1, SECOND, 1, "7" * 40), True), ((1, SECOND, 1, SHARD), False)],
+    ids=["other-server", "other-cluster", "older"],
+)
+def test_unknown_snapshot_that_the_next_save_would_overwrite_is_set_aside(
+    tmp_path: Path, position: ReplicationPosition | None, *, is_set_aside: bool
+) -> None:
+    write_snapshot(tmp_path / DUMP, position)
+    engine = FakeEngine("yes", {"files": [write_aof(tmp_path)], "place": (3, FIRST, 8, SHARD)})
+    loading.find_stored_data(engine, tmp_path, is_member=True)
+    assert set_aside_names(tmp_path) == [f"{DUMP}.set-aside-1"] * is_set_aside

@@ -35,6 +35,8 @@ class FakeEngine(EngineStandIn):
         self.data_version, self.shard_id = 0, ""
         self.settings = {
             "save": "3600 1",
+            "persistence-default": "none",
+            "eviction-protect": "",
             "appendonly": "no",
             "maxmemory-policy": "noeviction",
             "stop-writes-on-bgsave-error": "yes",

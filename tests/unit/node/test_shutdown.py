@@ -67,6 +67,8 @@ class FakeCluster:
     is_cluster_stopping: bool = False
     has_primary: bool = True
     restart_file_name: str | None = "restart.rdb"
+    has_damaged_files: bool = False
+    cache_file_name: str | None = None
     exit_notices: list[tuple[int, bool]] = attrs.field(factory=list)
     on_settle: Callable[[], None] = lambda: None
 
