@@ -147,3 +147,26 @@ def test_new_primary_replays_the_reads_whose_writes_have_run(cluster: ProxiedClu
         kill_process(port.primary.pid)
     assert [frame.text for frame in port.wire.frames(7)] == [b"OK", *REPLIES]
     cluster.wait_for_replica(replica)
+
+
+def test_polls_of_an_empty_queue_replicate_nothing(port: Port) -> None:
+    before = port.node.info("replication")["master_repl_offset"]
+    for _ in range(100):
+        assert call(port.wire, "RPOP {k}jobs") == b"$-1\r\n"
+        port.wire.exchange(commands("LLEN {k}jobs", "RPOP {k}jobs"))
+    assert call(port.wire, "SET k 1") == b"+OK\r\n"
+    # The write has a record, and the primary may ping its replica or request an acknowledgement.
+    assert port.node.info("replication")["master_repl_offset"] - before < 1_000
+
+
+def test_new_primary_replays_a_write_that_changed_nothing_before_a_later_write(
+    cluster: ProxiedCluster, port: Port
+) -> None:
+    replica, before = cluster.wait_for_replica(port.primary), port.calls("incr")
+    with suspended(replica.pid):
+        send(port.wire, "SET k 0", "DEL {k}new", "INCR {k}new")
+        wait_until(lambda: port.calls("incr") == before + 1, "all writes to run")
+        kill_process(port.primary.pid)
+    assert [frame.text for frame in port.wire.frames(3)] == [b"OK", b"0", b"1"]
+    assert port.run("GETDEL {k}new") == [b"1"]
+    cluster.wait_for_replica(replica)

@@ -3,9 +3,18 @@
 //!
 //! The timeout of a blocking command is recorded only locally, because it changes no data and can occur while
 //! writes are paused.
+//!
+//! The record of a proxy's request that changed nothing stays out of the replication stream, because running that request
+//! again is as good as running it late. That ends with the link's next write, unless the proxy has acknowledged the reply
+//! by then: without the record, a retry of `DEL k`, `SET k v` would delete the value. A client's requests in flight all
+//! use one link.
+
+#[cfg(test)]
+mod tests;
 
 use pycluster_protocol::{CommandError, Flags, Group};
-use pycluster_server::clients::{SessionFlags, TokenRequest, WaitReason};
+use pycluster_server::Server;
+use pycluster_server::clients::{Session, SessionFlags, TokenRequest, WaitReason};
 use pycluster_store::once::{StoredReply, TokenState, message};
 
 use super::Command;
@@ -20,6 +29,9 @@ pub(crate) fn run_and_record(
     run: impl FnOnce(&mut Call<'_>) -> CommandResult,
 ) -> CommandResult {
     let (mark, queued_bytes) = (call.reply.mark(), call.reply.queue.len());
+    let may_be_read =
+        call.session.flags.contains(SessionFlags::PROXY_LINK) && !has_uncounted_effects(call.session);
+    let effects_before = may_be_read.then(|| count_effects(call));
     let result = run(call);
     let limits = call.server.config.once_limits();
     let reply = match (call.session.waiting, &result) {
@@ -43,9 +55,25 @@ pub(crate) fn run_and_record(
         _ if call.reply.queue.len().saturating_sub(queued_bytes) > limits.session_bytes_max() => None,
         _ => Some(StoredReply::new(&call.reply.queue.bytes_since(mark))),
     };
-    store(call, request, reply);
+    let is_read = effects_before.is_some_and(|before| before == count_effects(call))
+        && !matches!(call.session.waiting, WaitReason::Control(_));
+    store(call, request, reply, is_read);
     call.server.waiting.blocking.wake_other_attempts(request.token, call.session.id);
     result
+}
+
+/// Returns the counters of the changes to the data, of the stream, and of the published messages.
+#[inline]
+fn count_effects(call: &Call<'_>) -> [u64; 3] {
+    let changes = call.dirty + call.keys.keyspace.stats.dirty;
+    [changes, call.server.stream.added_bytes(), call.server.monitoring.stats.messages_published]
+}
+
+/// Returns whether the running request has been suspended before, or is a transaction that administers the node.
+#[inline]
+fn has_uncounted_effects(session: &Session) -> bool {
+    session.ticks_before_suspend > 0
+        || session.transaction.as_ref().is_some_and(|transaction| transaction.flags().contains(Flags::ADMIN))
 }
 
 /// Replays the reply of `request` if its token has been executed, and otherwise runs the command and records its reply.
@@ -72,21 +100,54 @@ pub(crate) fn replay_reply(call: &mut Call<'_>, request: &TokenRequest) -> Comma
     );
     call.reply.raw(reply.as_bytes());
     // Replicating the record again makes the reply wait for replicas and for the disk, as the original did.
-    store(call, &request, Some(reply));
+    store(call, &request, Some(reply), false);
     Ok(())
 }
 
-/// Marks a token as executed. Without a `reply`, a retry gets an error.
+/// Marks a token as executed. Without a `reply`, a retry gets an error. With `is_read`, the record is replicated only
+/// together with a later write.
 #[inline]
-fn store(call: &mut Call<'_>, request: &TokenRequest, reply: Option<StoredReply>) {
+fn store(call: &mut Call<'_>, request: &TokenRequest, reply: Option<StoredReply>, is_read: bool) {
     let record = reply.map(|reply| request.record(reply));
     let floor = if record.is_some() { request.acknowledged } else { request.token.sequence + 1 };
-    if call.is_replicated {
+    if is_read {
+        defer_record(call.server, call.session, request);
+    } else if call.is_replicated {
+        if call.session.unlogged_tokens.is_some() {
+            replicate_deferred_records(call, request);
+        }
         let encode =
             |out: &mut Vec<u8>| message::encode_update(out, request.token.session, floor, record.as_ref());
         call.server.stream.add_echo(call.keys.db, encode);
     }
     call.keys.keyspace.once.update(request.token.session, floor, record, call.server.config.once_limits());
+}
+
+/// Notes that the link's next write must replicate the record of `request`.
+#[inline]
+pub(crate) fn defer_record(server: &Server, session: &mut Session, request: &TokenRequest) {
+    // A stream starts with a snapshot, which has all records.
+    if server.stream.is_enabled() {
+        let expired_ms = server.now.unix_ms() - server.config.once_limits().ttl_ms;
+        session.unlogged_tokens.get_or_insert_default().add(request, expired_ms);
+    }
+}
+
+/// Replicates the link's records that the proxy had not acknowledged when it sent `write`, in the transaction of that write.
+fn replicate_deferred_records(call: &mut Call<'_>, write: &TokenRequest) {
+    let Some(tokens) = call.session.unlogged_tokens.take() else { return };
+    let (now_ms, limits) = (call.now.unix_ms(), call.server.config.once_limits());
+    for token in tokens.into_unacknowledged(write) {
+        let (floor, record) = match call.keys.keyspace.once.state_of(token, now_ms, limits) {
+            TokenState::Executed(record) => (0, Some(record)),
+            // A retry must fail on the replicas, as it would here.
+            TokenState::Dropped | TokenState::SessionExpired => (token.sequence + 1, None),
+            // A full sync has replaced the records.
+            TokenState::New => continue,
+        };
+        let encode = |out: &mut Vec<u8>| message::encode_update(out, token.session, floor, record);
+        call.server.stream.add_echo(call.keys.db, encode);
+    }
 }
 
 /// Applies the argument of an ECHO from a primary, a file or the source of a migration. Returns false if it

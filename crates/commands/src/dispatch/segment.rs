@@ -1,8 +1,8 @@
 //! Segments: the parts of a proxy's pipeline in which writes follow reads of the same keys without waiting for their
 //! replies. `pycluster_protocol::proxy_link` defines them.
 //!
-//! A read with a token passes only the checks of a read, and its reply does not wait for its record. The record precedes
-//! the later writes in the replication stream, so every node and file that has one of those writes has the record too.
+//! A read with a token passes only the checks of a read, and its reply does not wait for its record. The record enters
+//! the replication stream with the next write, so every node and file that has a later write has the record too.
 
 #[cfg(test)]
 mod tests;
@@ -14,13 +14,14 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, TokenRequest, WaitReason};
 use pycluster_server::limits::memory::charged_bytes;
 use pycluster_server::server::clients::ExecutedCommand;
-use pycluster_store::once::{StoredReply, TokenState, message};
+use pycluster_store::once::{StoredReply, TokenState};
 
 use super::once::{is_executed, once_entry, parse_command_token};
 use super::prepared::PreparedRequest;
 use super::reject::reject;
 use super::{Invocation, check, run_invocation};
 use crate::call::Call;
+use crate::once::defer_record;
 use crate::{Outcome, execute_with, handler};
 
 /// No read is recorded with less than this much memory left below `maxmemory`. It covers the record and another block
@@ -123,14 +124,9 @@ fn may_record(
         && matches!(is_executed(core, session, request), Ok(false))
 }
 
-fn record(core: &mut Core, session: &Session, request: &TokenRequest, reply: StoredReply) {
+fn record(core: &mut Core, session: &mut Session, request: &TokenRequest, reply: StoredReply) {
     let (key, floor, record) = (request.token.session, request.acknowledged, request.record(reply));
-    let stream = &mut core.server.stream;
-    if stream.is_enabled() {
-        stream.begin_command();
-        stream.add_echo(session.db, |out| message::encode_update(out, key, floor, Some(&record)));
-        stream.end_command();
-    }
+    defer_record(&core.server, session, request);
     core.keyspace.once.update(key, floor, Some(record), core.server.config.once_limits());
 }
 

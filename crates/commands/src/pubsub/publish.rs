@@ -26,6 +26,7 @@ fn publish(call: &mut Call<'_>) -> CommandResult {
         count = count.max(call.server.peers.receivers_max(channel));
     }
     call.server.peers.publish(SubscriptionKind::Channel, channel, message);
+    call.server.monitoring.stats.messages_published += 1;
     call.replicate_message();
     call.reply.integer(count as i64);
     Ok(())
@@ -41,6 +42,7 @@ fn spublish(call: &mut Call<'_>) -> CommandResult {
     }
     let count = call.server.publish_in_shard(channel, message);
     call.server.peers.publish(SubscriptionKind::Shard, channel, message);
+    call.server.monitoring.stats.messages_published += 1;
     call.replicate_message();
     call.reply.integer(count as i64);
     Ok(())

@@ -251,6 +251,8 @@ fn classify(backend: &Backend, spec: &CommandSpec, args: Args<'_>) -> Operation 
         track_script(backend, spec, args, &mut operation);
     }
     operation.needs_round |= backend.may_serve_disconnected(spec);
+    // MIGRATE deletes keys without a token, so the node would not log the records of the requests before it.
+    operation.is_barrier |= spec.name == "migrate";
     operation
 }
 

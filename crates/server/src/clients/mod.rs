@@ -25,6 +25,7 @@ mod table;
 mod token_request;
 mod tracking;
 mod transaction;
+mod unlogged_tokens;
 
 pub use admission::{Admission, Admissions};
 pub(crate) use blocked::BlockedState;
@@ -53,3 +54,4 @@ pub(crate) use tracking::TrackingId;
 pub use tracking::{ClientTracking, Redirection, TrackingMode};
 pub(crate) use transaction::CachedTransaction;
 pub use transaction::{QueuedCommand, Transaction, Watch};
+pub use unlogged_tokens::UnloggedTokens;

@@ -274,6 +274,8 @@ pub struct Session {
     pub ticks_before_suspend: u64,
     /// The idempotency token of the suspended command, if it has one.
     pub token_request: Option<Box<super::TokenRequest>>,
+    /// The tokens whose records this proxy link's next write must replicate.
+    pub unlogged_tokens: Option<Box<super::UnloggedTokens>>,
     pub bytes_in: u64,
     pub bytes_out: u64,
     /// The queued commands and watched keys.
@@ -341,6 +343,7 @@ impl Session {
             commands_total: 0,
             ticks_before_suspend: 0,
             token_request: None,
+            unlogged_tokens: None,
             bytes_in: 0,
             bytes_out: 0,
             transaction: None,

@@ -21,6 +21,8 @@ pub struct Stats {
     /// The share of `bytes_out` sent to replicas.
     pub replication_bytes_out: u64,
     pub errors: u64,
+    /// Messages of PUBLISH and SPUBLISH, including those in scripts and transactions.
+    pub messages_published: u64,
     /// The total time of the background slices of value compression, and the longest slice.
     pub(crate) compression_us: u64,
     pub(crate) compression_slice_us_max: u64,

@@ -32,11 +32,11 @@ fn run_segment(node: &mut Node, commands: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn record_of_a_read_precedes_the_write_and_answers_a_retry_while_writes_are_refused() {
+fn record_of_a_read_accompanies_the_write_and_answers_a_retry_while_writes_are_refused() {
     let mut node = linked_node();
     assert_eq!(run_segment(&mut node, &["GET k", "SET k new"]), [OLD, OK]);
     let stream = node.take_replicated_commands();
-    assert!(stream.find(OLD).unwrap() < stream.find("SET k new").unwrap(), "{stream}");
+    assert!(stream.starts_with("MULTI") && stream.contains(OLD) && stream.contains("SET k new"), "{stream}");
     node.run("CONFIG SET min-replicas-to-write 1");
     node.core.server.waiting.pauses.pause_writes(WritePause::SWITCHOVER, &mut node.core.keyspace);
     assert_eq!(node.run(&once(0, "GET k")), OLD);
