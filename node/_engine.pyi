@@ -142,6 +142,8 @@ class AofFileReport(TypedDict):
     place: ReplicationPosition | None
     """The replication position at ``good_bytes``, if known."""
     damage: str | None
+    has_invalid_command: bool
+    """Whether the damage is in the commands, and is more than an incomplete last command."""
     is_fixed: bool
     """Whether the file was truncated at ``good_bytes``."""
 

@@ -1,23 +1,28 @@
 """`pycluster check`: verifies an RDB file or AOF without loading it."""
 
+import itertools
 import json
+import os
+import shutil
 import sys
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, BinaryIO
 
 import attrs
 import click
 from rich.table import Table
 
 from pycluster.node._engine import check_aof, check_rdb, rdb_position
+from pycluster.runtime.files import copy_owner, sync_directory
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.terminal import Terminal
 
 if TYPE_CHECKING:
-    from pycluster.node._engine import RdbReport, ReplicationPosition
+    from pycluster.node._engine import AofFileReport, RdbReport, ReplicationPosition
 
 JsonObject = dict[str, object]
 
@@ -36,13 +41,15 @@ class CheckResult:
 
 @click.command()
 @click.argument("path", metavar="FILE", type=click.Path(path_type=Path, exists=True, dir_okay=False))
-@click.option("--fix", is_flag=True, help="Truncate an incomplete command at the end of an append-only file.")
+@click.option("--fix", is_flag=True, help="Truncate an append-only file after its last valid command.")
+@click.option("--yes", is_flag=True, help="Do not ask before --fix discards more than an incomplete command.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-def check(*, path: Path, fix: bool, as_json: bool) -> None:
+def check(*, path: Path, fix: bool, yes: bool, as_json: bool) -> None:
     """Verify an RDB file or append-only file (AOF).
 
     Reports the contents of FILE and the offset of any corruption. FILE can also be an AOF manifest. Nothing
-    is modified without --fix.
+    is modified without --fix, which removes an incomplete last command. To discard more, it asks first, and
+    keeps a copy of the file as NAME.original.
 
     Exit status: 1 if the file is damaged, 0 otherwise.
 
@@ -52,7 +59,7 @@ def check(*, path: Path, fix: bool, as_json: bool) -> None:
       pycluster check --fix appendonlydir/appendonly.aof.manifest
     """
     try:
-        result = _check_file(path, fix=fix)
+        result = _check_file(path, fix=fix, assume_yes=yes)
     except OSError as exc:
         raise SupervisorError(f"cannot read {path}: {exc.strerror}") from exc
     if as_json:
@@ -113,7 +120,7 @@ def check_rdb_file(path: Path) -> CheckResult:
     return CheckResult([table for table in tables if table.row_count], json_fields, damage is None, verdict)
 
 
-def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
+def check_aof_files(path: Path, *, fix: bool, assume_yes: bool) -> CheckResult:
     """Check an AOF, or all files listed in a manifest. Raise `OSError` if a file is unreadable, or
     `InputError` for an invalid manifest.
     """
@@ -121,6 +128,12 @@ def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
         files = check_aof(path, fix)
     except ValueError as exc:
         raise InputError(f"{path} is not a valid AOF manifest: {exc}") from exc
+    original = None
+    # Truncating the last file does not help while an earlier one is damaged.
+    is_only_damage = all(file["damage"] is None for file in files[:-1])
+    if fix and files and files[-1]["has_invalid_command"] and is_only_damage:
+        original = _discard_damaged_tail(files[-1], assume_yes=assume_yes)
+        files[-1]["is_fixed"] = original is not None
     rows = [
         (
             file["path"].name,
@@ -137,10 +150,12 @@ def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
         for file in files
         if file["damage"] is not None
     ]
-    verdict = "\n".join([*damages, "damaged" if bad else "repaired" if damages else "intact"])
+    notes = [f"the original is kept as {original}"] if original else []
+    verdict = "\n".join([*damages, *notes, "damaged" if bad else "repaired" if damages else "intact"])
     json_fields: JsonObject = {
         "file": str(path),
         "kind": "aof",
+        "original": original and str(original),
         "files": [
             {**file, "path": str(file["path"]), "place": _position_fields(file["place"])} for file in files
         ],
@@ -150,6 +165,45 @@ def check_aof_files(path: Path, *, fix: bool) -> CheckResult:
         _position_table(files[-1]["place"] if files else None),
     ]
     return CheckResult([table for table in tables if table.row_count], json_fields, not bad, verdict)
+
+
+def _discard_damaged_tail(file: AofFileReport, *, assume_yes: bool) -> Path | None:
+    """Truncate a file at its first invalid command, if the user agrees. Return the copy of the original."""
+    path, good_bytes = file["path"], file["good_bytes"]
+    names = (f"{path.name}.original{f'-{number}' if number else ''}" for number in itertools.count())
+    original = next(each for each in map(path.with_name, names) if not each.exists(follow_symlinks=False))
+    question = escape_line(
+        f"{path} is damaged: {file['damage']}. Discard its last {file['total_bytes'] - good_bytes:,} of "
+        f"{file['total_bytes']:,} bytes, which may hold valid writes? A copy is kept as {original.name}."
+    )
+    try:
+        if not (assume_yes or click.confirm(question, err=True)):
+            return None
+    except click.Abort:
+        click.echo("\nnothing has changed: to discard these bytes without a question, add --yes", err=True)
+        return None
+    try:
+        with path.open("r+b") as damaged:
+            _copy_durably(damaged, original)
+            damaged.truncate(good_bytes)
+            os.fsync(damaged.fileno())
+    except OSError as exc:
+        raise SupervisorError(f"cannot repair {path} and keep a copy of it: {exc.strerror}") from exc
+    return original
+
+
+def _copy_durably(source: BinaryIO, target: Path) -> None:
+    """Copy an open file to a new private file. Raise `OSError`, and leave no partial copy."""
+    with open(target, "xb", opener=partial(os.open, mode=0o600)) as copy:
+        try:
+            copy_owner(target.parent, copy.fileno())
+            shutil.copyfileobj(source, copy)
+            copy.flush()
+            os.fsync(copy.fileno())
+        except OSError:
+            target.unlink()
+            raise
+    sync_directory(target.parent)
 
 
 def _position_fields(position: ReplicationPosition | None) -> JsonObject | None:
@@ -182,11 +236,11 @@ _AOF_PREFIXES = (b"*", b"#")
 """The first byte of a RESP command or of a timestamp annotation."""
 
 
-def _check_file(path: Path, *, fix: bool) -> CheckResult:
+def _check_file(path: Path, *, fix: bool, assume_yes: bool) -> CheckResult:
     with path.open("rb") as file:
         start = file.read(max(map(len, _RDB_MAGIC)))
     if path.suffix in (".manifest", ".aof") or start.startswith(_AOF_PREFIXES):
-        return check_aof_files(path, fix=fix)
+        return check_aof_files(path, fix=fix, assume_yes=assume_yes)
     if start.startswith(_RDB_MAGIC):
         return check_rdb_file(path)
     raise InputError(f"{path} is neither an RDB file nor an append-only file: unrecognized header")

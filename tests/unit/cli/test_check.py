@@ -61,3 +61,40 @@ def test_report_is_available_as_json(tmp_path: Path) -> None:
 def test_unrecognized_file_is_input_error(tmp_path: Path) -> None:
     with pytest.raises(InputError, match="neither an RDB file"):
         _run(tmp_path, b"PING\r\n")
+
+
+SET = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
+DAMAGED_AOFS = {
+    "invalid byte": SET + b"?" + SET[1:] + SET,
+    "length beyond the end": SET + SET.replace(b"$1\r\nv", b"$999\r\nv") + SET,
+}
+
+
+def _fix(path: Path, *options: str, answer: str = "") -> int:
+    args = ["--fix", str(path), *options]
+    return CliRunner().invoke(check, args, input=answer, catch_exceptions=False).exit_code
+
+
+def _contents(folder: Path) -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in folder.iterdir()}
+
+
+def test_fix_removes_an_incomplete_last_command_without_a_question(tmp_path: Path) -> None:
+    (path := tmp_path / "log.aof").write_bytes(SET + SET[:-3])
+    assert (_fix(path), _contents(tmp_path)) == (0, {"log.aof": SET})
+
+
+@pytest.mark.parametrize("damage", DAMAGED_AOFS)
+@pytest.mark.parametrize("answer", ["", "\n", "n\n"])
+def test_fix_discards_no_complete_command_without_consent(tmp_path: Path, damage: str, answer: str) -> None:
+    (path := tmp_path / "log.aof").write_bytes(DAMAGED_AOFS[damage])
+    assert (_fix(path, answer=answer), _contents(tmp_path)) == (1, {"log.aof": DAMAGED_AOFS[damage]})
+
+
+def test_fix_keeps_every_original_whose_commands_it_discards(tmp_path: Path) -> None:
+    first, second = DAMAGED_AOFS.values()
+    (path := tmp_path / "log.aof").write_bytes(first)
+    assert _fix(path, answer="y\n") == 0
+    path.write_bytes(second)
+    assert _fix(path, "--yes") == 0
+    assert _contents(tmp_path) == {"log.aof": SET, "log.aof.original": first, "log.aof.original-1": second}

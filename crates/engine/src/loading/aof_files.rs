@@ -227,7 +227,13 @@ impl AofLoad {
                     loaded_position(loader).map(|position| LoadedPosition { position, tail: None });
                 loader.finish().map_err(|error| LoadError::Rdb { path: path.to_owned(), error })
             }
-            Stage::Commands(replay) if replay.has_partial_command() => self.truncate_tail(path, replay),
+            Stage::Commands(replay) if replay.has_partial_command() => {
+                let result = replay.check_last_command(path);
+                result
+                    .map_err(|error| LoadError::Io { path: path.to_owned(), error })?
+                    .map_err(|error| LoadError::Commands { path: path.to_owned(), error })?;
+                self.truncate_tail(path, replay)
+            }
             Stage::Commands(replay) => {
                 self.record_position(path, replay);
                 Ok(())

@@ -85,6 +85,14 @@ impl Replay {
         self.reader.is_torn_write(path)
     }
 
+    /// At the end of the file, checks that an incomplete command is the last one.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub(crate) fn check_last_command(&self, path: &Path) -> io::Result<Result<(), ReplayError>> {
+        self.reader.check_last_command(path)
+    }
+
     /// Returns the tracker of the replication position.
     pub(super) fn position(&self) -> &PositionTracker {
         self.reader.position_tracker()

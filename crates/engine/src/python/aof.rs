@@ -60,6 +60,8 @@ pub(super) fn check_aof(py: Python<'_>, path: PathBuf, fix: bool) -> PyResult<Ve
         fields.set_item("seconds", file.time_range)?;
         fields.set_item("place", file.position.map(position_to_tuple))?;
         fields.set_item("damage", file.corruption.as_ref().map(ToString::to_string))?;
+        fields
+            .set_item("has_invalid_command", matches!(file.corruption, Some(aof::Corruption::Commands(_))))?;
         fields.set_item("is_fixed", file.is_fixed)?;
         Ok(fields)
     };

@@ -29,7 +29,7 @@ pub struct FileReport {
     /// The replication position at `valid_bytes`, if known.
     pub position: Option<ReplicationInfo>,
     pub corruption: Option<Corruption>,
-    /// True if the file was truncated to `valid_bytes`.
+    /// True if an incomplete last command was removed, by truncating the file to `valid_bytes`.
     pub is_fixed: bool,
 }
 
@@ -71,7 +71,7 @@ impl FileReport {
     }
 }
 
-/// Checks every file that the manifest lists. With `fix`, truncates the last file if its tail is invalid.
+/// Checks every file that the manifest lists. With `fix`, removes the last file's incomplete last command.
 ///
 /// # Errors
 /// Fails if the manifest cannot be read.
@@ -91,8 +91,7 @@ pub fn check_manifest(path: &Path, fix: bool) -> io::Result<ManifestReport> {
     Ok(ManifestReport { files, error: None })
 }
 
-/// Checks a single AOF file, which may have an RDB preamble. With `fix`, truncates it at the first invalid
-/// command.
+/// Checks a single AOF file, which may have an RDB preamble. With `fix`, removes an incomplete last command.
 pub fn check_file(path: &Path, fix: bool) -> FileReport {
     // Without the manifest, we must assume that another server may have appended to the file.
     build_file_report(path, fix, false)
@@ -112,7 +111,7 @@ fn build_file_report(path: &Path, fix: bool, is_exclusive: bool) -> FileReport {
     if let Err(damage) = validate(path, &mut report, is_exclusive) {
         report.corruption = Some(damage);
     }
-    if fix && matches!(report.corruption, Some(Corruption::Commands(_) | Corruption::Truncated)) {
+    if fix && matches!(report.corruption, Some(Corruption::Truncated)) {
         match truncate(path, report.valid_bytes) {
             Ok(_) => report.is_fixed = true,
             Err(error) => report.corruption = Some(Corruption::Io(error)),
@@ -142,7 +141,10 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
         Err(_) if scan.reader().is_torn_write(path).map_err(Corruption::Io)? => Err(Corruption::Truncated),
         Err(error) => Err(Corruption::Commands(error)),
         Ok(()) if scan.is_complete() => Ok(()),
-        Ok(()) => Err(Corruption::Truncated),
+        Ok(()) => {
+            let result = scan.reader().check_last_command(path).map_err(Corruption::Io)?;
+            Err(result.map_or_else(Corruption::Commands, |()| Corruption::Truncated))
+        }
     }
 }
 
@@ -182,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn check_truncates_to_the_valid_prefix_only_with_fix() {
+    fn fix_removes_only_an_incomplete_last_command() {
         let good = format!("#TS:1\r\n{SET}{MULTI}{SET}{EXEC}#TS:3\r\n");
         let (report, _) = check_text(&good, true);
         assert_eq!((report.valid_bytes, report.commands), (good.len() as u64, 4));
@@ -194,6 +196,8 @@ mod tests {
             (&*format!("{MULTI}{SET}*1"), true),
             ("SET k v\r\n", false),
             (EXEC, false),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\nk\r\n{SET}{EXEC}{SET}#TS:4\r\n"), false),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\n{SET}{SET}and more of the key"), true),
             (&*format!("{MULTI}{MULTI}{EXEC}"), false),
         ] {
             let text = format!("{good}{tail}");
@@ -201,7 +205,12 @@ mod tests {
             assert!(!report.is_loadable() && contents == text);
             assert_eq!(matches!(report.corruption, Some(Corruption::Truncated)), is_truncated, "{tail}");
             let (report, contents) = check_text(&text, true);
-            assert!(report.is_loadable() && contents == good, "{tail}: {contents}");
+            assert_eq!(
+                (report.is_loadable(), report.valid_bytes),
+                (is_truncated, good.len() as u64),
+                "{tail}"
+            );
+            assert_eq!(&contents, if is_truncated { &good } else { &text });
         }
     }
 

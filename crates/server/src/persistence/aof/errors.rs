@@ -59,7 +59,7 @@ pub enum LoadError {
 
 impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const REPAIR_HINT: &str = "back up the files, then use pycluster check --fix";
+        const REPAIR_HINT: &str = "use pycluster check --fix";
         match self {
             Self::Io { path, error } => write!(f, "cannot read {}: {error}", path.display()),
             Self::Rdb { path, error } => write!(f, "{}: {error}", path.display()),

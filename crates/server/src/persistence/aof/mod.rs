@@ -11,6 +11,8 @@ mod check;
 mod convert;
 mod directory;
 mod errors;
+mod footprint;
+mod later_commands;
 mod manifest;
 mod messages;
 mod open_files;
@@ -31,7 +33,7 @@ mod value_commands;
 mod writer;
 mod zero_tail;
 
-pub use check::{FileReport, ManifestReport, check_file, check_manifest};
+pub use check::{Corruption, FileReport, ManifestReport, check_file, check_manifest};
 pub(crate) use directory::{AofPaths, DirectoryError};
 pub use directory::{DataOrigin, Directory};
 pub use errors::{LoadError, StartError};

@@ -8,6 +8,7 @@ use std::path::Path;
 use pycluster_resp::{Args, Parser, Progress, RequestLimits};
 
 use super::annotations::{Annotation, parse_compression, parse_timestamp, scan_annotation};
+use super::later_commands::has_later_commands;
 use super::position::PositionTracker;
 use super::zero_tail::ends_in_zeros;
 
@@ -96,6 +97,16 @@ impl CommandReader {
     /// Fails if the file cannot be read.
     pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
         ends_in_zeros(path, self.offset, &LIMITS)
+    }
+
+    /// At the end of the file, checks that an incomplete command is the last one. A damaged length makes an earlier
+    /// command look incomplete too.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub fn check_last_command(&self, path: &Path) -> io::Result<Result<(), ReplayError>> {
+        let reason = "a length reaches beyond the end of the file, although complete commands follow";
+        Ok(if has_later_commands(path, self.offset)? { Err(self.error(reason.to_owned())) } else { Ok(()) })
     }
 
     /// Consumes the next chunk and calls `handle` for each command that is now complete.
