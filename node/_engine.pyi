@@ -147,6 +147,19 @@ class AofFileReport(TypedDict):
     is_fixed: bool
     """Whether the file was truncated at ``good_bytes``."""
 
+class AofFootprint(TypedDict):
+    """The result of :meth:`Engine.aof_footprint`."""
+
+    base_bytes: int
+    log_bytes: int
+    """The size of the incremental files."""
+    snapshot_bytes: int
+    """The estimated size of a new base."""
+    free_bytes: int | None
+    """The disk space that is available to a rewrite, if it has been measured."""
+    replay_ms: int
+    """The estimated time to replay the incremental files."""
+
 class StoredAof(TypedDict):
     """An existing append-only file on disk."""
 
@@ -722,7 +735,13 @@ class Engine:
         """Return whether every connected replica has acknowledged the stream up to ``offset``."""
 
     def begin_final_rewrite(self) -> None:
-        """Start writing the AOF's missing base file. Any save in progress is aborted."""
+        """Start rewriting the AOF, or continue writing its missing base. Any other snapshot is aborted."""
+
+    def begin_save_at_aof_end(self, name: str) -> None:
+        """Like :meth:`begin_final_save`, but also end the AOF. The node must exit afterwards."""
+
+    def aof_footprint(self) -> AofFootprint | None:
+        """Return what the AOF costs, or None unless it is enabled and has its base."""
 
     @property
     def is_aof_base_missing(self) -> bool:

@@ -16,6 +16,7 @@ import attrs
 import trio
 
 from pycluster.node._engine import Engine, EngineError
+from pycluster.node.process.final_rewrite import FinalRewrite
 from pycluster.node.process.turns import TurnNotifier
 
 if TYPE_CHECKING:
@@ -111,6 +112,7 @@ class Shutdown:
         self._cluster = cluster
         self._engine = engine
         self._turns = turns
+        self._final_rewrite = FinalRewrite(engine, turns)
         self._abortable_waits: set[trio.CancelScope] = set()
         self._is_saving = self._has_dump = False
         self._paused_offset: int | None = None
@@ -151,6 +153,7 @@ class Shutdown:
                 log.error("exiting without saving: writes since the last save are lost")
                 self.has_saved = False
             await self._report_exit_to_cluster()
+            await self._final_rewrite.add_snapshot()
             self.may_exit.set()
         return True
 
@@ -239,7 +242,12 @@ class Shutdown:
         """Persist the data if that was requested or is required. Return False on failure."""
         if not await self._complete_append_only_file():
             return False
-        if request.save or (request.save is None and self._setting("save")):
+        saves_snapshot = bool(request.save or (request.save is None and self._setting("save")))
+        if self._cluster is not None and request.save is not False and self._has_append_only_file:
+            is_full_stop = self._cluster.is_cluster_stopping
+            if await self._final_rewrite.run(saves_snapshot=saves_snapshot, is_full_stop=is_full_stop):
+                return True
+        if saves_snapshot:
             return await self._save(None)
         if request.save is None and self._cluster is not None and (name := self._cluster.cache_file_name):
             return await self._save(name)

@@ -14,7 +14,7 @@ from interchange.aof_helpers import digest, info, start_with_aof
 from support.ports import free_port
 from support.waiting import wait_until
 
-from pycluster.chaos.disks import mounted_tmpfs
+from pycluster.chaos.disks import fill_disk, mounted_tmpfs
 
 WRITERS = 8
 KILLS = 4
@@ -117,8 +117,9 @@ def test_full_disk_rejects_writes_until_space_is_freed(
     try:
         with server.connect() as wire, server.connect() as other:
             assert wire.call(b"SET", b"before", b"1").raw == b"+OK\r\n"
+            # A rewrite would make compressible values fit.
             for number in range(20):
-                other.send_raw(encode([b"SET", b"large:%d" % number, b"x" * 100_000]))
+                other.send_raw(encode([b"SET", b"large:%d" % number, random.randbytes(100_000)]))
             wait_until(lambda: info(wire, "aof_last_write_status") == "err", "the AOF write to fail")
             for command in [(b"SET", b"k", b"v"), (b"PING",)]:
                 assert wire.call(*command).raw == DISK_FULL_ERROR
@@ -135,6 +136,42 @@ def test_full_disk_rejects_writes_until_space_is_freed(
         assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
     finally:
         server.stop()
+
+
+def overwrite(wire: Wire, total_bytes: int) -> None:
+    """Log about this many bytes while the data stays at 20 kB. Every write must succeed."""
+    for _ in range(total_bytes // 20_000):
+        assert wire.call(b"SET", b"job", random.randbytes(20_000)).raw == b"+OK\r\n"
+
+
+def test_log_of_a_small_dataset_is_rewritten_before_it_fills_the_disk(
+    tmp_path: Path, small_disk: Path
+) -> None:
+    (small_disk / "ballast").unlink()
+    # Under `always`, the writes cannot outrun the thread that measures the free space.
+    options = {"dir": str(small_disk), "appendfsync": "always"}
+    with start_with_aof(start_subject, tmp_path, **options) as server:
+        with server.connect() as wire:
+            overwrite(wire, 3 * DISK_BYTES)
+            held = digest(server)
+        assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
+
+
+def test_rewrite_ends_a_write_error_on_a_disk_that_stays_full(tmp_path: Path, small_disk: Path) -> None:
+    (small_disk / "ballast").unlink()
+    options = {"dir": str(small_disk), "appendfsync": "always", "auto_aof_rewrite_percentage": "0"}
+    with start_with_aof(start_subject, tmp_path, **options) as server:
+        with server.connect() as wire, server.connect() as other:
+            overwrite(wire, 2 << 20)
+            fill_disk(small_disk / "ballast")
+            other.send_raw(encode([b"SET", b"job", b"last" * 5_000]))
+            wait_until(lambda: wire.call(b"PING").raw == DISK_FULL_ERROR, "the AOF write to fail")
+            assert info(wire, "aof_rewrites") == "0"
+            wire.call(b"CONFIG", b"SET", b"auto-aof-rewrite-percentage", b"100")
+            assert other.frames(1)[0].raw == b"+OK\r\n"
+            wait_until(lambda: wire.call(b"SET", b"after", b"1").raw == b"+OK\r\n", "writes to be accepted")
+            held = digest(server)
+        assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
 
 
 def fill(wire: Wire) -> None:

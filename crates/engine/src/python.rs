@@ -504,6 +504,14 @@ impl Engine {
         self.core().begin_final_rewrite().map_err(to_py_err)
     }
 
+    fn begin_save_at_aof_end(&mut self, name: &str) -> PyResult<()> {
+        self.core().begin_save_at_aof_end(name).map_err(to_py_err)
+    }
+
+    fn aof_footprint<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
+        aof::footprint(py, self.core().core_mut())
+    }
+
     #[getter]
     fn is_aof_base_missing(&mut self) -> bool {
         self.core().is_aof_base_missing()

@@ -48,6 +48,9 @@ class FakeEngine(EngineStandIn):
     def is_replicated(self, offset: int) -> bool:
         return True
 
+    def aof_footprint(self) -> None:
+        return None
+
     def begin_final_rewrite(self) -> None:
         raise AssertionError("no AOF rewrite is expected in these tests")
 

@@ -5,6 +5,7 @@ use pycluster_server::clients::{ReplicaState, WritePause};
 use pycluster_server::persistence::disk::PageCachePolicy;
 use pycluster_server::persistence::snapshot::Purpose;
 use pycluster_server::replication::{InSyncReplicas, RemoteReplicas};
+use pycluster_server::server::aof::abort_rewrite;
 use pycluster_server::server::snapshots::{begin_bgsave_as as begin_save_as, cancel_snapshot};
 use pycluster_system::clock::Now;
 
@@ -138,8 +139,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Schedules the rewrite that creates the missing AOF base. Without the base, a restart would load stale
-    /// data or no data. Cancels any running save.
+    /// Schedules a rewrite before shutdown. Cancels any running save, and any running rewrite except the one that
+    /// creates the missing AOF base.
     ///
     /// # Errors
     /// The engine is closed.
@@ -150,8 +151,25 @@ impl Engine {
         let Core { keyspace, server, .. } = &mut self.core;
         server.now = Now::read();
         cancel_snapshot(keyspace, server, Purpose::Save);
-        server.persistence.aof.rewrites.scheduled |= !server.persistence.aof.rewrites.is_running();
+        if server.persistence.aof.is_loadable() {
+            abort_rewrite(keyspace, server);
+        }
+        let rewrites = &mut server.persistence.aof.rewrites;
+        rewrites.scheduled |= !rewrites.is_running();
+        rewrites.is_final = rewrites.scheduled;
         self.reactor.waker().wake();
+        Ok(())
+    }
+
+    /// Ends the AOF, and starts a final save to `name` at the same replication position. The node must exit
+    /// afterwards, whether or not the save succeeds.
+    ///
+    /// # Errors
+    /// The save could not be started, or the engine is closed.
+    pub fn begin_save_at_aof_end(&mut self, name: &str) -> Result<(), EngineError> {
+        self.begin_final_save(Some(name))?;
+        let Core { keyspace, server, .. } = &mut self.core;
+        server.pause_aof(keyspace);
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use pycluster_server::clients::{ClientKey, Session};
 use pycluster_server::persistence::aof::{CommandReader, PositionTracker, ReplayError};
 use pycluster_server::replication::UnappliedCommand;
 use pycluster_store::keyspace::ExpiryMode;
+use pycluster_system::clock::monotonic_us;
 use pycluster_system::log_lines;
 
 /// Parses commands from chunks of a file and executes them.
@@ -59,8 +60,9 @@ impl Replay {
         // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
         // still existed when the command originally ran. A role change between two chunks resets the mode.
         core.keyspace.expiry_mode = ExpiryMode::Ignore;
-        let runner = &mut self.runner;
+        let (runner, start_us) = (&mut self.runner, monotonic_us());
         let result = self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args));
+        core.server.persistence.aof.rewrites.footprint.replay_us += monotonic_us() - start_us;
         core.keyspace.compress_loaded(bytes.len());
         result
     }

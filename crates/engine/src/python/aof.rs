@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use pycluster_config::Config;
+use pycluster_server::Core;
 use pycluster_server::persistence::aof;
 use pycluster_store::rdb::write::ReplicationInfo;
 use pyo3::exceptions::PyValueError;
@@ -28,6 +29,19 @@ pub(super) fn stored<'py>(py: Python<'py>, config: &Config) -> PyResult<Option<B
         Ok(fields)
     };
     stored.map(describe).transpose()
+}
+
+/// Builds the result of `Engine.aof_footprint`.
+pub(super) fn footprint<'py>(py: Python<'py>, core: &mut Core) -> PyResult<Option<Bound<'py, PyDict>>> {
+    core.server.sample_aof_footprint(&core.keyspace);
+    let Some(sizes) = core.server.aof_sizes(&core.keyspace) else { return Ok(None) };
+    let (footprint, fields) = (&core.server.persistence.aof.rewrites.footprint, PyDict::new(py));
+    fields.set_item("base_bytes", sizes.base_bytes)?;
+    fields.set_item("log_bytes", sizes.log_bytes)?;
+    fields.set_item("snapshot_bytes", sizes.snapshot_bytes)?;
+    fields.set_item("free_bytes", footprint.free_bytes)?;
+    fields.set_item("replay_ms", footprint.replay_us / 1_000)?;
+    Ok(Some(fields))
 }
 
 /// Returns the replication position stored in an RDB file, if it has one.

@@ -202,6 +202,11 @@ impl Directory {
         &self.manifest
     }
 
+    /// Returns the node's data directory, which contains the AOF directory.
+    pub(super) fn data_directory(&self) -> &Path {
+        &self.paths.dir
+    }
+
     /// Returns the path of the file `name` in the AOF directory.
     pub(crate) fn path_of(&self, name: &str) -> PathBuf {
         self.paths.directory_path().join(name)
@@ -262,17 +267,22 @@ impl Directory {
         let mut manifest = self.manifest.clone();
         let name = manifest.next_base_name(&self.paths.prefix, format);
         let path = self.path_of(&name);
-        fs::rename(self.temporary_base_path(), &path)?;
-        let base_bytes = fs::metadata(&path)?.len();
+        let base_bytes = fs::metadata(self.temporary_base_path())?.len();
         manifest.replace_base(&name);
         // Anything that other servers appended is now part of the base.
         manifest.mark_no_foreign_writes();
-        if has_incremental {
-            let name = manifest.add_incremental(&self.paths.prefix);
-            fs::rename(self.temporary_incremental_path(), self.path_of(&name))?;
+        let incremental =
+            has_incremental.then(|| self.path_of(&manifest.add_incremental(&self.paths.prefix)));
+        let result = fs::rename(self.temporary_base_path(), &path)
+            .and_then(|()| {
+                incremental.iter().try_for_each(|to| fs::rename(self.temporary_incremental_path(), to))
+            })
+            .and_then(|()| self.replace_manifest(manifest));
+        if result.is_err() {
+            // The unlisted files would occupy a full disk. If one remains, the next rewrite overwrites it.
+            incremental.iter().chain([&path]).for_each(|path| drop(fs::remove_file(path)));
         }
-        self.replace_manifest(manifest)?;
-        Ok(base_bytes)
+        result.map(|()| base_bytes)
     }
 
     /// Records in the manifest that no other server has appended to the files since the latest position

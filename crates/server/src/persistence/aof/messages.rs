@@ -15,6 +15,7 @@ use super::manifest::BaseFormat;
 use super::open_files::OpenFiles;
 use super::syncer::JobResult;
 use super::task::Task;
+use super::volume::SpaceNeed;
 use crate::persistence::disk::LatencyGauge;
 
 /// Backpressure threshold: writes are postponed while the chunks in memory exceed this size.
@@ -37,8 +38,10 @@ pub(super) enum WriterRequest {
     /// Record in the manifest that no other server has appended since the latest position marker.
     MarkExclusive,
     /// Create what a rewrite needs, in the directory at these paths or else in the current one. The reply is
-    /// [`Event::Prepared`].
-    PrepareRewrite(RewriteId, Option<AofPaths>),
+    /// [`Event::Prepared`] or [`Event::Postponed`].
+    PrepareRewrite(RewriteId, Option<AofPaths>, SpaceNeed),
+    /// Measure the free space. The reply is [`Event::Measured`].
+    MeasureSpace,
     /// Also append to this file, which follows the base that is now being written.
     BeginRewrite(File),
     /// Install the files of the rewrite. The reply is [`Event::Installed`].
@@ -56,6 +59,10 @@ pub(super) enum WriterRequest {
 #[derive(Debug)]
 pub enum Event {
     Prepared(RewriteId, io::Result<RewriteFiles>),
+    /// Another node's rewrite is using the free space, so the request must be repeated.
+    Postponed(RewriteId),
+    /// This many bytes are available to a rewrite.
+    Measured(u64),
     /// The snapshot has been converted from RDB to commands.
     Converted(io::Result<()>),
     /// The new base was installed. Contains its size in bytes.

@@ -30,6 +30,7 @@ mod task;
 mod thread;
 mod timestamps;
 mod value_commands;
+mod volume;
 mod writer;
 mod zero_tail;
 
@@ -37,6 +38,7 @@ pub use check::{Corruption, FileReport, ManifestReport, check_file, check_manife
 pub(crate) use directory::{AofPaths, DirectoryError};
 pub use directory::{DataOrigin, Directory};
 pub use errors::{LoadError, StartError};
+pub use footprint::Sizes;
 pub(crate) use manifest::BaseFormat;
 pub use manifest::Manifest;
 pub use messages::Event;
@@ -45,3 +47,4 @@ pub use probe::{ExistingAof, aof_paths, has_rdb_magic, rdb_file_position, trunca
 pub use reader::{CommandReader, ReplayError};
 pub use state::Aof;
 pub(crate) use value_commands::{KeyWriter, write_memcached_metadata};
+pub(crate) use volume::SpaceNeed;

@@ -20,6 +20,10 @@ use super::syncer::{Job, SyncError, log_last_writes_error};
 
 /// The interval between fsyncs under `everysec`, and between retries after a failure.
 pub(super) const FSYNC_INTERVAL_US: u64 = 1_000_000;
+/// The free space is measured again after the stream has grown by this fraction of it, within these bounds.
+const MEASUREMENTS_PER_FREE_SPACE: u64 = 64;
+const MEASUREMENT_INTERVAL_BYTES_MIN: u64 = 256 << 10;
+const MEASUREMENT_INTERVAL_BYTES_MAX: u64 = 16 << 20;
 
 /// The writer thread's state from one start of the AOF until the next stop.
 pub(super) struct OpenFiles {
@@ -38,6 +42,8 @@ pub(super) struct OpenFiles {
     /// When the last fsync started or became due.
     sync_timer_us: u64,
     needs_exclusive_mark: bool,
+    /// The stream offset at which the free space is measured next.
+    measure_at: u64,
     install: Option<(RewriteId, BaseFormat)>,
     running: Option<RunningJob>,
     write_failure: Option<Failure>,
@@ -87,6 +93,7 @@ impl OpenFiles {
             is_sync_due: false,
             sync_timer_us: 0,
             needs_exclusive_mark: false,
+            measure_at: offset + MEASUREMENT_INTERVAL_BYTES_MIN,
             install: None,
             running: None,
             write_failure: None,
@@ -159,6 +166,16 @@ impl OpenFiles {
         self.needs_exclusive_mark = true;
     }
 
+    pub(super) fn request_measurement(&mut self) {
+        self.measure_at = self.end;
+    }
+
+    pub(super) fn finish_measurement(&mut self, free_bytes: u64) {
+        let interval_bytes = (free_bytes / MEASUREMENTS_PER_FREE_SPACE)
+            .clamp(MEASUREMENT_INTERVAL_BYTES_MIN, MEASUREMENT_INTERVAL_BYTES_MAX);
+        self.measure_at = self.end + interval_bytes;
+    }
+
     pub(super) fn begin_rewrite(&mut self, file: SharedFile) {
         self.rewritten = Some(Appender::new(file, 0, self.end));
     }
@@ -199,6 +216,9 @@ impl OpenFiles {
         }
         if self.write_failure.as_ref().is_none_or(|failure| failure.retry_at_us.is_none()) {
             self.write_failure = self.flush(shared).err().map(|error| Failure::new(error, now_us));
+        } else if let Some(file) = self.rewritten.as_mut().filter(|_| self.install.is_some()) {
+            // The rewrite can end the failure. After another error, `next_job` fails the installation.
+            let _ = file.flush(false, &shared.write_latency);
         }
         let written = self.current().map_or(self.end, |file| file.written().offset);
         self.progress.written.store(written, Ordering::Relaxed);
@@ -266,7 +286,7 @@ impl OpenFiles {
         failures.filter_map(|failure| failure.retry_at_us).chain(self.sync_deadline_us()).min()
     }
 
-    /// Returns the installation or fsync that is due. The sync thread must be idle.
+    /// Returns the installation, measurement or fsync that is due. The sync thread must be idle.
     pub(super) fn next_job(&mut self, now_us: u64, events: &mut Vec<Event>) -> Option<Job> {
         if let Some((id, format)) = self.install.take() {
             if let Some(file) = self.rewritten.as_ref().filter(|file| file.is_flushed() && !file.is_damaged())
@@ -278,6 +298,9 @@ impl OpenFiles {
             events.push(Event::Installed(id, Err(error)));
         }
         let file = self.current()?;
+        if self.end >= self.measure_at {
+            return Some(Job::MeasureSpace { log_bytes: file.len() });
+        }
         let marks_exclusive = self.needs_exclusive_mark && file.is_flushed();
         let is_behind = file.is_dirty()
             || (!file.is_damaged() && self.progress.synced.load(Ordering::Relaxed) < file.written().offset);
@@ -330,6 +353,8 @@ impl OpenFiles {
         file.record_sync(point);
         // The next fsync publishes the durable offset, after it has checked that the manifest is durable too.
         self.is_sync_due = true;
+        // A write error of the old file no longer matters.
+        self.write_failure = None;
         self.list(file, base_bytes)
     }
 }

@@ -3,6 +3,7 @@
 
 use pycluster_system::clock::Now;
 
+use super::footprint::Footprint;
 use crate::replication::exponential_delay;
 
 /// After this many consecutive failures, automatic rewrites back off exponentially.
@@ -21,6 +22,8 @@ pub struct RewriteState {
     started_at: Option<Now>,
     /// A rewrite should start as soon as no other snapshot is in progress.
     pub scheduled: bool,
+    /// The next rewrite precedes a shutdown, so its base stays in the page cache for the next start.
+    pub is_final: bool,
     /// The files may be missing data, so a rewrite should start as soon as the disk is writable again.
     pub(crate) needs_repair: bool,
     pub last_succeeded: bool,
@@ -30,6 +33,7 @@ pub struct RewriteState {
     pub count: u64,
     pub failures: u64,
     last_started_at: Now,
+    pub footprint: Footprint,
 }
 
 impl Default for RewriteState {
@@ -38,12 +42,14 @@ impl Default for RewriteState {
             base_bytes: 0,
             started_at: None,
             scheduled: false,
+            is_final: false,
             needs_repair: false,
             last_succeeded: true,
             last_duration_s: None,
             count: 0,
             failures: 0,
             last_started_at: Now::default(),
+            footprint: Footprint::default(),
         }
     }
 }

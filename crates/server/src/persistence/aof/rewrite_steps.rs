@@ -15,6 +15,7 @@ use super::directory::AofPaths;
 use super::manifest::BaseFormat;
 use super::messages::{Event, RewriteFiles, RewriteId, WriterRequest};
 use super::task::Task;
+use super::volume::SpaceNeed;
 use crate::replication::Log;
 
 /// The state of the running rewrite.
@@ -24,6 +25,8 @@ pub(super) struct RewriteSteps {
     id: RewriteId,
     /// The files that wait for the snapshot to start.
     prepared: Option<RewriteFiles>,
+    /// The files must be requested again, because another node's rewrite was using the free space.
+    is_postponed: bool,
     base_path: PathBuf,
     conversion: Option<Task>,
 }
@@ -33,10 +36,27 @@ impl Aof {
     ///
     /// # Errors
     /// Fails if the threads cannot be spawned. I/O errors arrive as [`Event::Prepared`].
-    pub(crate) fn prepare_rewrite(&mut self, paths: AofPaths) -> io::Result<()> {
-        let request = WriterRequest::PrepareRewrite(self.steps.id, (!self.is_loadable()).then_some(paths));
+    pub(crate) fn prepare_rewrite(&mut self, paths: AofPaths, need: SpaceNeed) -> io::Result<()> {
+        let paths = (!self.is_loadable()).then_some(paths);
+        let request = WriterRequest::PrepareRewrite(self.steps.id, paths, need);
+        self.steps.is_postponed = false;
         self.threads()?.send(request);
         Ok(())
+    }
+
+    /// Records [`Event::Postponed`].
+    pub(crate) fn postpone_rewrite(&mut self) {
+        self.steps.is_postponed = true;
+    }
+
+    /// Returns true if the running rewrite needs another [`Aof::prepare_rewrite`].
+    pub(crate) fn is_postponed(&self) -> bool {
+        self.steps.is_postponed
+    }
+
+    /// Requests an [`Event::Measured`].
+    pub(crate) fn measure_space(&self) {
+        self.send(WriterRequest::MeasureSpace);
     }
 
     /// Keeps the files of [`Event::Prepared`] until the snapshot can start.
@@ -108,7 +128,7 @@ impl Aof {
 
     fn discard_rewrite(&mut self) {
         self.steps.id += 1;
-        self.steps.prepared = None;
+        (self.steps.prepared, self.steps.is_postponed) = (None, false);
         let conversion = self.steps.conversion.take();
         self.send(WriterRequest::AbortRewrite(conversion));
     }
@@ -117,8 +137,8 @@ impl Aof {
     pub fn take_events(&mut self) -> Vec<Event> {
         let mut events = self.threads.as_ref().map(|threads| threads.take_events()).unwrap_or_default();
         events.retain(|event| match event {
-            Event::Prepared(id, _) | Event::Installed(id, _) => *id == self.steps.id,
-            Event::Converted(_) | Event::RewriteNeeded => true,
+            Event::Prepared(id, _) | Event::Postponed(id) | Event::Installed(id, _) => *id == self.steps.id,
+            Event::Converted(_) | Event::Measured(_) | Event::RewriteNeeded => true,
         });
         let conversion = self.steps.conversion.take_if(|task| task.is_finished());
         events.extend(conversion.map(|task| Event::Converted(task.join())));

@@ -11,6 +11,7 @@ use super::directory::{AofPaths, Directory, create_file};
 use super::manifest::BaseFormat;
 use super::messages::{Progress, RewriteFiles, RewriteId, Shared};
 use super::task::Task;
+use super::volume::{SpaceNeed, Volume};
 
 /// A step for the sync thread. Jobs run one at a time.
 pub(super) enum Job {
@@ -26,7 +27,11 @@ pub(super) enum Job {
     Prepare {
         id: RewriteId,
         paths: Option<AofPaths>,
+        need: SpaceNeed,
         has_incremental: bool,
+    },
+    MeasureSpace {
+        log_bytes: u64,
     },
     Install {
         id: RewriteId,
@@ -45,6 +50,8 @@ pub(super) enum JobResult {
     Done,
     Synced(Result<(), SyncError>),
     Prepared(RewriteId, io::Result<RewriteFiles>),
+    Postponed(RewriteId),
+    Measured(u64),
     /// `base_bytes` is present if the manifest now lists the new files, which an error does not rule out.
     Installed {
         id: RewriteId,
@@ -63,12 +70,13 @@ pub(super) enum SyncError {
 /// The state of the sync thread.
 pub(super) struct Syncer {
     directory: Option<Directory>,
+    volume: Volume,
     shared: Arc<Shared>,
 }
 
 impl Syncer {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { directory: None, shared }
+        Self { directory: None, volume: Volume::default(), shared }
     }
 
     pub(super) fn run(&mut self, job: Job) -> JobResult {
@@ -82,13 +90,27 @@ impl Syncer {
                 }
                 return JobResult::Synced(result);
             }
-            Job::Prepare { id, paths, has_incremental } => {
-                return JobResult::Prepared(id, self.prepare(paths, has_incremental));
+            Job::Prepare { id, paths, need, has_incremental } => {
+                if let Some(paths) = paths {
+                    self.directory = Some(Directory::open_unchecked(paths));
+                }
+                let directory = self.directory.as_ref().map(Directory::data_directory);
+                if directory.is_some_and(|directory| !self.volume.begin_rewrite(directory, need)) {
+                    return JobResult::Postponed(id);
+                }
+                return JobResult::Prepared(id, self.prepare(has_incremental));
+            }
+            Job::MeasureSpace { log_bytes } => {
+                let directory = self.directory.as_ref().ok_or_else(no_directory);
+                let result = directory.and_then(|it| self.volume.measure(it.data_directory(), log_bytes));
+                // An unknown amount imposes no limit. A write reports any error that affects the files.
+                return JobResult::Measured(result.unwrap_or(u64::MAX));
             }
             Job::Install { id, format, incremental } => return self.install(id, format, incremental),
             Job::Discard(task) => {
                 task.map(Task::join);
                 self.directory.iter().for_each(Directory::delete_temporary_files);
+                self.volume.end_rewrite();
             }
             Job::Close(file) => drop(file),
             Job::SyncAndClose(file) => {
@@ -113,10 +135,7 @@ impl Syncer {
         })
     }
 
-    fn prepare(&mut self, paths: Option<AofPaths>, has_incremental: bool) -> io::Result<RewriteFiles> {
-        if let Some(paths) = paths {
-            self.directory = Some(Directory::open_unchecked(paths));
-        }
+    fn prepare(&self, has_incremental: bool) -> io::Result<RewriteFiles> {
         let directory = self.directory.as_ref().ok_or_else(no_directory)?;
         // The directory may have been deleted while the AOF was enabled.
         self.shared.sync_latency.measure(|| directory.create_directory())?;
@@ -136,6 +155,7 @@ impl Syncer {
         });
         if result.is_ok() {
             self.directory.iter_mut().for_each(Directory::delete_history_files);
+            self.volume.end_rewrite();
         }
         JobResult::Installed { id, base_bytes, result }
     }

@@ -46,8 +46,8 @@ impl Writer {
                 self.drains.push(sender);
                 files.iter_mut().for_each(|files| files.force_sync());
             }
-            (WriterRequest::PrepareRewrite(id, paths), files) => {
-                self.jobs.push_back(Job::Prepare { id, paths, has_incremental: files.is_some() });
+            (WriterRequest::PrepareRewrite(id, paths, need), files) => {
+                self.jobs.push_back(Job::Prepare { id, paths, need, has_incremental: files.is_some() });
             }
             (WriterRequest::AbortRewrite(task), files) => {
                 self.jobs.push_back(Job::Discard(task));
@@ -63,6 +63,7 @@ impl Writer {
             (WriterRequest::Append(chunk), Some(files)) => files.push(chunk),
             (WriterRequest::SetFsync(fsync), Some(files)) => files.set_fsync(fsync),
             (WriterRequest::SuspendFsync(suspend), Some(files)) => files.suspend_fsync(suspend),
+            (WriterRequest::MeasureSpace, Some(files)) => files.request_measurement(),
             (WriterRequest::MarkExclusive, Some(files)) => files.mark_exclusive(),
             (WriterRequest::BeginRewrite(file), Some(files)) => files.begin_rewrite(Arc::new(file)),
             // The remaining requests apply only to an enabled AOF.
@@ -118,6 +119,11 @@ impl Writer {
             }
             (JobResult::Synced(Ok(())), None) | (JobResult::Done, _) => {}
             (JobResult::Prepared(id, result), _) => self.events.push(Event::Prepared(id, result)),
+            (JobResult::Postponed(id), _) => self.events.push(Event::Postponed(id)),
+            (JobResult::Measured(free_bytes), _) => {
+                self.files.iter_mut().for_each(|files| files.finish_measurement(free_bytes));
+                self.events.push(Event::Measured(free_bytes));
+            }
             (JobResult::Installed { id, base_bytes, result }, files) => {
                 let unused = files.and_then(|files| files.finish_install(base_bytes));
                 self.jobs.extend(unused.map(Job::Close));

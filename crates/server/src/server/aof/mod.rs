@@ -1,6 +1,7 @@
 //! Starts and stops the AOF according to the settings, and feeds it the replication stream.
 
 mod backpressure;
+mod footprint;
 mod rewrite;
 
 pub use rewrite::abort_rewrite;
@@ -101,8 +102,8 @@ impl Server {
         }
     }
 
-    /// Stops the AOF before a full sync replaces the keyspace and makes the AOF's contents obsolete.
-    pub(crate) fn pause_aof(&mut self, keyspace: &mut Keyspace) {
+    /// Stops the AOF without changing the settings, as before a full sync replaces the keyspace.
+    pub fn pause_aof(&mut self, keyspace: &mut Keyspace) {
         if self.persistence.aof.is_enabled() {
             abort_rewrite(keyspace, self);
             self.persistence.aof.stop(&self.stream.log, self.replication_info(keyspace));

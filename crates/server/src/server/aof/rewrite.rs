@@ -5,7 +5,8 @@ use std::io;
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::log_lines;
 
-use crate::persistence::aof::{BaseFormat, Event, aof_paths};
+use crate::limits::memory::charged_bytes;
+use crate::persistence::aof::{BaseFormat, Event, SpaceNeed, aof_paths};
 use crate::persistence::disk::PageCachePolicy;
 use crate::persistence::snapshot::Purpose;
 use crate::server::{Core, Server, snapshots};
@@ -27,9 +28,14 @@ impl Core {
         }
     }
 
-    /// Schedules a rewrite if the AOF has grown enough, lacks a base, or may have lost data in a failed
-    /// fsync.
+    /// Schedules a rewrite if the AOF has grown enough, lacks a base, may have lost data in a failed fsync, or
+    /// is running out of space.
     pub fn schedule_rewrite_if_due(&mut self) {
+        if self.server.persistence.aof.is_postponed() {
+            prepare_rewrite(&self.keyspace, &mut self.server);
+        }
+        self.server.sample_aof_footprint(&self.keyspace);
+        self.server.schedule_rewrite_for_space(&self.keyspace);
         let Server { persistence, config, now, .. } = &mut self.server;
         let aof = &mut persistence.aof;
         if aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some() {
@@ -61,6 +67,12 @@ impl Core {
         for event in server.persistence.aof.take_events() {
             match event {
                 Event::Prepared(_, Ok(files)) => server.persistence.aof.set_prepared(files),
+                Event::Postponed(_) => server.persistence.aof.postpone_rewrite(),
+                Event::Measured(free_bytes) => {
+                    server.persistence.aof.rewrites.footprint.free_bytes = Some(free_bytes);
+                    // Under load, the volume could be full before the next tick.
+                    server.schedule_rewrite_for_space(keyspace);
+                }
                 Event::Converted(Ok(())) => server.persistence.aof.install_base(BaseFormat::Aof),
                 Event::Prepared(_, Err(error)) | Event::Converted(Err(error)) => {
                     fail_rewrite(server, &error.to_string());
@@ -79,15 +91,26 @@ fn advance_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
     }
     let (position, db) = (server.replication_info(keyspace), server.stream_db());
     let aof = &mut server.persistence.aof;
-    let result = if let Some(path) = aof.begin_files(&server.stream.log, position, db) {
-        snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, PageCachePolicy::Release)
+    if let Some(path) = aof.begin_files(&server.stream.log, position, db) {
+        server.sample_aof_footprint(keyspace);
+        let memory_bytes = charged_bytes(keyspace, server);
+        server.persistence.aof.rewrites.footprint.begin_snapshot(memory_bytes);
+        let is_final = std::mem::take(&mut server.persistence.aof.rewrites.is_final);
+        let cache = if is_final { PageCachePolicy::Keep } else { PageCachePolicy::Release };
+        if let Err(error) = snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, cache) {
+            fail_rewrite(server, &error.to_string());
+        }
     } else if aof.rewrites.scheduled && !aof.rewrites.is_running() {
         aof.rewrites.begin(server.now);
-        aof.prepare_rewrite(aof_paths(&server.config))
-    } else {
-        Ok(())
-    };
-    if let Err(error) = result {
+        prepare_rewrite(keyspace, server);
+    }
+}
+
+fn prepare_rewrite(keyspace: &Keyspace, server: &mut Server) {
+    let snapshot_bytes =
+        server.aof_sizes(keyspace).map_or(keyspace.used_bytes(), |sizes| sizes.snapshot_bytes);
+    let need = SpaceNeed { snapshot_bytes, has_siblings: server.ownership.is_member };
+    if let Err(error) = server.persistence.aof.prepare_rewrite(aof_paths(&server.config), need) {
         fail_rewrite(server, &error.to_string());
     }
 }
@@ -118,6 +141,7 @@ fn on_base_installed(server: &mut Server, result: io::Result<u64>) {
     match result {
         Ok(base_bytes) => {
             server.persistence.aof.rewrites.base_bytes = base_bytes;
+            server.persistence.aof.rewrites.footprint.install_base();
             server.persistence.aof.rewrites.end(true, server.now);
             server.persistence.saves.is_sync_unsaved &= !server.persistence.aof.is_enabled();
             server.persistence.aof.finish_first_rewrite();

@@ -70,7 +70,7 @@ pub(super) fn encode_full_header(
 ) -> Encoder {
     let mut encoder = encode_base_header(keyspace, server, purpose, format);
     let has_persistence = !server.config.save.is_empty() || server.config.aof.enabled;
-    if purpose == Purpose::Save && has_persistence && !server.replication_info(keyspace).shard.is_empty() {
+    if purpose != Purpose::Sync && has_persistence && !server.replication_info(keyspace).shard.is_empty() {
         write_aux(PERSISTED_AUX_FIELD, b"yes", &mut encoder);
     }
     if server.config.value_compression {

@@ -13,6 +13,7 @@ use super::super::manifest::BaseFormat;
 use super::super::messages::{Chunk, Progress};
 use super::super::open_files::FSYNC_INTERVAL_US;
 use super::super::syncer::Syncer;
+use super::super::volume::SpaceNeed;
 use super::*;
 
 /// The manifest line indicating that no other server has appended to the files.
@@ -115,7 +116,7 @@ impl Fixture {
 
     /// Starts a rewrite whose snapshot holds `base`.
     fn begin_rewrite(&mut self, base: &str, now_us: u64) {
-        self.send(WriterRequest::PrepareRewrite(0, Some(self.paths())));
+        self.send(WriterRequest::PrepareRewrite(0, Some(self.paths()), SpaceNeed::default()));
         let Some(Event::Prepared(_, Ok(files))) = self.settle(now_us).pop() else { panic!("not prepared") };
         fs::write(files.base_path, base).unwrap();
         self.send(WriterRequest::BeginRewrite(files.incremental.unwrap()));
@@ -213,6 +214,21 @@ fn write_to_a_full_disk_is_retried_without_data_loss() {
 }
 
 #[test]
+fn rewrite_ends_a_write_error_without_waiting_for_the_retry() {
+    let mut fixture = Fixture::with_fake_disk(FsyncPolicy::Always);
+    fixture.disk.state().capacity = Some(0);
+    fixture.append("unwritten ");
+    fixture.begin_rewrite("BASE ", 1);
+    assert!(fixture.progress.failure().is_some());
+    fixture.append("new ");
+    fixture.send(WriterRequest::Install(0, BaseFormat::Rdb));
+    assert!(matches!(fixture.settle(1)[..], [Event::Installed(0, Ok(5))]));
+    assert_eq!(fixture.listed_text(), "BASE new ");
+    assert_eq!((fixture.written_and_synced_offsets(), fixture.progress.failure()), ((114, 114), None));
+    assert_eq!(fixture.writer.shared.queued_bytes(), 0);
+}
+
+#[test]
 fn fsync_always_rewrites_chunks_after_a_failed_fsync() {
     let mut fixture = Fixture::with_fake_disk(FsyncPolicy::Always);
     fixture.append("a");
@@ -272,7 +288,7 @@ fn fsync_is_skipped_while_suspended() {
 fn listed_files_hold_every_write_while_any_step_of_a_rewrite_is_slow() {
     let mut fixture = Fixture::with_real_file(FsyncPolicy::EverySecond);
     fixture.append("old ");
-    fixture.send(WriterRequest::PrepareRewrite(0, None));
+    fixture.send(WriterRequest::PrepareRewrite(0, None, SpaceNeed::default()));
     fixture.write(1);
     fixture.append("preparing ");
     fixture.write(1);
@@ -310,6 +326,7 @@ fn failed_installation_leaves_the_old_files_in_use() {
     fixture.append("newer ");
     fixture.settle(1);
     assert_eq!(fixture.listed_text(), "old new newer ");
+    assert!(!fixture.path("appendonly.aof.1.base.rdb").exists());
     assert_eq!(fixture.written_and_synced_offsets(), (114, 114));
 }
 

@@ -1,0 +1,173 @@
+//! Estimates what the AOF costs in disk space and replay time, and decides when a rewrite must free space.
+
+/// A smaller log is not worth a rewrite.
+pub(super) const SMALL_LOG_BYTES: u64 = 1 << 20;
+/// The files of an empty dataset need this much space.
+const REWRITE_BYTES_MIN: u64 = 16 << 10;
+/// Space is short below this many snapshots plus this many times the bytes that a rewrite would free. However many
+/// nodes share the volume, their logs thus shrink with the free space.
+const SNAPSHOTS_MARGIN: u64 = 4;
+const FREED_BYTES_MARGIN: u64 = 8;
+
+/// The sizes of the AOF and of the data, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Sizes {
+    pub base_bytes: u64,
+    /// The incremental files.
+    pub log_bytes: u64,
+    /// The estimated size of a new base.
+    pub snapshot_bytes: u64,
+}
+
+/// The measurements since the last rewrite.
+#[derive(Debug, Default)]
+pub struct Footprint {
+    /// The space that is available to a rewrite, once it has been measured.
+    pub free_bytes: Option<u64>,
+    /// When the data thread last requested that measurement, on the monotonic clock.
+    pub(crate) measured_at_us: u64,
+    /// The time that the logged commands have taken, which their replay would take again.
+    pub replay_us: u64,
+    /// The total time of all write commands at the last sample.
+    sampled_write_us: u64,
+    /// The keyspace's memory when the base was written or loaded.
+    base_memory_bytes: Option<u64>,
+    /// The keyspace's memory and `replay_us` when the latest rewrite began its snapshot.
+    at_snapshot: (u64, u64),
+    /// The conditions of the last rewrite for space, until a rewrite succeeds.
+    attempt: Option<Attempt>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    free_bytes: u64,
+    had_write_error: bool,
+}
+
+impl Footprint {
+    /// Records the keyspace's memory, and the total time of all write commands, which `CONFIG RESETSTAT` resets.
+    pub(crate) fn sample(&mut self, memory_bytes: u64, write_us: u64) {
+        self.base_memory_bytes.get_or_insert(memory_bytes);
+        self.replay_us += write_us.checked_sub(self.sampled_write_us).unwrap_or(write_us);
+        self.sampled_write_us = write_us;
+    }
+
+    pub(crate) fn begin_snapshot(&mut self, memory_bytes: u64) {
+        self.at_snapshot = (memory_bytes, self.replay_us);
+    }
+
+    /// Records that the snapshot has become the base.
+    pub(crate) fn install_base(&mut self) {
+        let (memory_bytes, replay_us) = std::mem::take(&mut self.at_snapshot);
+        (self.base_memory_bytes, self.attempt) = (Some(memory_bytes), None);
+        self.replay_us -= replay_us;
+    }
+
+    /// Estimates a new base from the current one and the change in memory since.
+    pub(crate) fn sizes(&self, base_bytes: u64, total_bytes: u64, memory_bytes: u64) -> Sizes {
+        let base_memory_bytes = self.base_memory_bytes.unwrap_or(memory_bytes);
+        let snapshot_bytes = match memory_bytes.checked_sub(base_memory_bytes) {
+            Some(added_bytes) => (base_bytes + added_bytes).min(total_bytes),
+            None => (base_bytes as f64 * memory_bytes as f64 / base_memory_bytes as f64) as u64,
+        };
+        Sizes { base_bytes, log_bytes: total_bytes.saturating_sub(base_bytes), snapshot_bytes }
+    }
+
+    /// Returns whether the free space can call for a rewrite.
+    pub(crate) fn needs_measurement(&self, total_bytes: u64, has_write_error: bool) -> bool {
+        total_bytes >= SMALL_LOG_BYTES || has_write_error || self.attempt.is_some()
+    }
+
+    /// Returns whether a rewrite should start now to free space or to end a write error, and records that attempt.
+    pub(crate) fn attempts_rewrite(
+        &mut self,
+        sizes: Sizes,
+        has_write_error: bool,
+        is_backoff_over: bool,
+    ) -> bool {
+        let Some(free_bytes) = self.free_bytes else { return false };
+        let Sizes { base_bytes, log_bytes, snapshot_bytes } = sizes;
+        // The estimate can be too high. Once writes are refused, an attempt that fails costs little.
+        let needed_bytes = if has_write_error { snapshot_bytes / 4 } else { snapshot_bytes };
+        let freed_bytes = log_bytes + base_bytes.saturating_sub(snapshot_bytes);
+        // The lower limit bounds the write amplification.
+        let is_short = freed_bytes >= SMALL_LOG_BYTES.max(base_bytes.min(snapshot_bytes) / 4)
+            && free_bytes < SNAPSHOTS_MARGIN * snapshot_bytes + FREED_BYTES_MARGIN * freed_bytes;
+        let has_improved = self.attempt.is_some_and(|attempt| {
+            free_bytes / 2 > attempt.free_bytes || (attempt.had_write_error && !has_write_error)
+        });
+        // A failed attempt is repeated even without a need, because INFO reports the failure until then.
+        let is_due = (is_short || has_write_error || self.attempt.is_some())
+            && free_bytes >= needed_bytes + REWRITE_BYTES_MIN
+            && (is_backoff_over || has_improved);
+        if is_due {
+            self.attempt = Some(Attempt { free_bytes, had_write_error: has_write_error });
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn sizes([base, log, snapshot]: [u64; 3]) -> Sizes {
+        Sizes { base_bytes: base * MIB, log_bytes: log * MIB, snapshot_bytes: snapshot * MIB }
+    }
+
+    fn with_free_space(free_mib: u64) -> Footprint {
+        Footprint { free_bytes: Some(free_mib * MIB), ..Footprint::default() }
+    }
+
+    #[test]
+    fn rewrite_starts_while_it_still_fits_and_only_if_it_frees_space() {
+        for (base_log_snapshot, free_mib, is_due) in [
+            ([0, 5, 0], 80, false),
+            ([0, 11, 0], 80, true),
+            ([0, 0, 0], 1, false),
+            ([100, 30, 100], 1_000, false),
+            ([100, 30, 100], 500, true),
+            ([100, 10, 100], 200, false),
+            ([100, 90, 100], 90, false),
+            ([100, 0, 1], 50, true),
+        ] {
+            let attempts = with_free_space(free_mib).attempts_rewrite(sizes(base_log_snapshot), false, true);
+            assert_eq!(attempts, is_due, "{base_log_snapshot:?} with {free_mib} MiB free");
+        }
+    }
+
+    #[test]
+    fn failed_rewrite_backs_off_until_space_is_freed_or_the_write_error_ends() {
+        let (mut footprint, sizes) = (with_free_space(0), sizes([4, 0, 4]));
+        assert!(!footprint.attempts_rewrite(sizes, true, true));
+        footprint.free_bytes = Some(2 * MIB);
+        assert!(footprint.attempts_rewrite(sizes, true, true));
+        assert!(!footprint.attempts_rewrite(sizes, true, false));
+        footprint.free_bytes = Some(100 * MIB);
+        assert!(footprint.attempts_rewrite(sizes, true, false));
+        assert!(footprint.attempts_rewrite(sizes, false, false));
+        footprint.install_base();
+        assert!(!footprint.attempts_rewrite(sizes, false, true));
+    }
+
+    #[test]
+    fn snapshot_estimate_follows_the_memory() {
+        let mut footprint = Footprint::default();
+        footprint.sample(300, 0);
+        let estimates = [30, 300, 320, 900].map(|memory| footprint.sizes(100, 150, memory).snapshot_bytes);
+        assert_eq!(estimates, [10, 100, 120, 150]);
+    }
+
+    #[test]
+    fn replay_time_covers_the_commands_since_the_base_despite_resetstat() {
+        let mut footprint = Footprint::default();
+        footprint.sample(0, 500);
+        footprint.begin_snapshot(0);
+        footprint.sample(0, 530);
+        footprint.install_base();
+        footprint.sample(0, 7);
+        assert_eq!(footprint.replay_us, 37);
+    }
+}
