@@ -8,7 +8,8 @@ import attrs
 
 SETTINGS = {
     "nosave": ("--save", ""),
-    "save": (),
+    "default": (),
+    "save": ("--appendonly", "no"),
     "aof": ("--appendonly", "yes", "--save", ""),
     "always": ("--appendonly", "yes", "--appendfsync", "always", "--save", ""),
     "both": ("--appendonly", "yes"),
@@ -96,12 +97,12 @@ class Plan:
     @property
     def survives_crash(self) -> bool:
         """Whether the data survives all nodes being killed at once, as in a power loss."""
-        return "--appendonly" in SETTINGS[self.settings]
+        return self.survives_shutdown and not self.is_rdb_only
 
     @property
     def is_rdb_only(self) -> bool:
         """Whether nodes have RDB save points and no AOF."""
-        return "--save" not in SETTINGS[self.settings] and not self.survives_crash
+        return self.settings == "save"
 
     def shorter(self) -> Iterator[Self]:
         """Yield simpler plans: with one event removed, or with one event starting from a healthy cluster."""

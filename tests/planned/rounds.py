@@ -27,7 +27,7 @@ from pycluster.client import Cluster, ClusterError
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
-PERSISTENCE = {"snapshots": (), "aof": ("--appendonly", "yes")}
+PERSISTENCE = {"snapshots": ("--appendonly", "no"), "aof": ("--appendonly", "yes")}
 NODE_COUNT = 6
 ROUNDS_PER_CLUSTER = 20
 BATCHES_BEFORE, BATCHES_AFTER, BATCH_PAUSE_S = 20, 4, 0.03
