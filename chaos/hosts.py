@@ -25,6 +25,8 @@ FAULTY_START_S = 15.0
 """How long a reboot waits for a start that its fault may be blocking."""
 SHARDS = 2
 """Every host runs a node of each shard, and the two primaries are on different hosts."""
+BASE_OPTIONS = ("--nodes", str(SHARDS), "--replicas", "0", "--save", "")
+"""Gives the first host one node of each shard, and disables the default persistence."""
 
 
 def primary_host_ids(cluster_map: ClusterMap) -> set[str]:
@@ -87,11 +89,18 @@ class Host(LocalHost):
             return super().start_command(*args, pass_fds=pass_fds)
 
 
-def power_cut(*hosts: Host) -> None:
-    """Reboot ``hosts``. Their processes are suspended first, so that none can react."""
+def kill(*hosts: Host) -> None:
+    """Kill all processes of ``hosts``. They are suspended first, so that none can react."""
     with paused(*(process for host in hosts for process in host.machine.processes())):
         for host in hosts:
-            host.power_cut()
+            host.kill()
+
+
+def power_cut(*hosts: Host) -> None:
+    """Kill ``hosts`` at once, and reboot their machines."""
+    kill(*hosts)
+    for host in hosts:
+        host.power_cut()
 
 
 BootFault = Callable[[Host], AbstractContextManager[object]]
@@ -105,6 +114,7 @@ class HostCluster:
     Args:
         count: The number of hosts.
         options: ``pycluster up`` options that apply to all hosts.
+        base_options: The first host's options that precede ``options``.
         spread: Whether to move the primaries to different hosts. Otherwise they stay on the first host.
         host_options: Further options for each host, such as its zone.
         spare_count: The number of further hosts, which are not started.
@@ -120,13 +130,14 @@ class HostCluster:
         count: int,
         options: Sequence[str],
         *,
+        base_options: Sequence[str] = BASE_OPTIONS,
         spread: bool = True,
         host_options: Sequence[Sequence[str]] = (),
         spare_count: int = 0,
         disk: Callable[[Path], AbstractContextManager[DiskImage | None]] = lambda _path: nullcontext(),
     ) -> None:
         self._count = count
-        self._options = options
+        self._options = (*base_options, *options)
         self._spread = spread
         self._host_options = host_options or [()] * count
         self._spare_count = spare_count
@@ -145,8 +156,7 @@ class HostCluster:
                 host.disk = stack.enter_context(self._disk(host.directory.path))
                 stack.callback(host.kill)
             first, *others = self.hosts
-            layout = ("--nodes", str(SHARDS), "--replicas", "0")
-            first.start(*layout, "--save", "", *self._options, *self._host_options[0])
+            first.start(*self._options, *self._host_options[0])
             for host, options in zip(others, self._host_options[1:], strict=True):
                 host.join(first, *options)
             stack.enter_context(self.outside.in_namespace())

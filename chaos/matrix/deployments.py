@@ -79,6 +79,7 @@ class Profile:
         is_secured: Whether a multi-host cluster gets `SECURITY_OPTIONS`.
         is_full_cache: Whether the shards are filled before each event, and their peak memory is checked.
         is_container: Whether the cluster is the Compose file's service, to which only ``options`` applies.
+        is_readme: Whether the cluster has only ``options``, a Redis port and a cache port, even on one host.
     """
 
     options: tuple[str, ...]
@@ -93,6 +94,7 @@ class Profile:
     is_secured: bool = True
     is_full_cache: bool = False
     is_container: bool = False
+    is_readme: bool = False
 
     def compressed(self) -> Profile:
         """Return this profile as a small cache with value compression. Its files hold uncompressed values."""
@@ -153,7 +155,10 @@ SNAPSHOTS = Profile(options=("--save", "3600 1", "--cluster-node-timeout", "5000
 """Asynchronous replication with snapshots as the only files. The node timeout outlasts a replica's stall."""
 COMPOSE = Profile(options=(), is_container=True)
 LOSSY = Profile(options=())
-"""The defaults: asynchronous replication without persistence, so a failover loses writes."""
+"""The default consistency without persistence, so a failover loses writes."""
+README_STORE = Profile(options=("--nodes", "6", "--replicas", "1"), is_readme=True)
+README_CACHE = attrs.evolve(README_STORE, options=(*README_STORE.options, "--cache", "1gb"))
+"""The README's two `up` commands, which test the defaults. They must get no further options."""
 
 
 @attrs.frozen(kw_only=True)
@@ -206,7 +211,7 @@ def _storage_problem() -> str:
 
 
 class Deployment(ABC):
-    """A running cluster with every kind of port."""
+    """A running cluster, by default with every kind of port."""
 
     keyspaces: Sequence[Port] = tuple(KEYSPACES)
     """One port of each keyspace."""
@@ -333,6 +338,12 @@ class MultiHost(Deployment):
         return self.cluster.health_problems()
 
 
+class ReadmeHosts(MultiHost):
+    """The README's cluster. Any further hosts have joined it, and run one replica of every shard."""
+
+    keyspaces = (Port.NODE, Port.REDIS)
+
+
 class PlacedHosts(Deployment):
     """Hosts in zones, with automatic placement.
 
@@ -423,6 +434,12 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
         with running_container(profile.options) as container:
             yield ComposeService(container)
         return
+    if profile.is_readme:
+        with HostCluster(
+            profile.hosts, _readme_ports(PORT), base_options=profile.options, spread=False, disk=disk
+        ) as cluster:
+            yield ReadmeHosts(cluster)
+        return
     options = [*(SECURITY_OPTIONS if profile.is_secured else ()), *_up_options(profile, PORT)]
     if profile.zones:
         # A joining host inherits every port but the metrics port.
@@ -468,10 +485,16 @@ def _up_options(profile: Profile, base_port: int) -> list[str]:
         *("--auto-aof-rewrite-min-size", "1mb"),
         *("--eviction-protect", f"{PROTECTED_PREFIX}*"),
         *("--plain-port", f"{plain}{profile.plain_port_settings}"),
-        *("--redis-port", str(ports[Port.REDIS])),
-        *("--cache-port", str(ports[Port.CACHE])),
+        *_readme_ports(base_port),
         *("--proxy-port", f"{ports[Port.PROXY]}={plain}"),
         *("--memcached-port", f"{ports[Port.MEMCACHED]}={plain}/0"),
         *("--memcached-port", f"{ports[Port.MEMCACHED_PROXY]}=cluster"),
         *("--metrics-port", str(base_port + _METRICS_OFFSET)),
+    ]
+
+
+def _readme_ports(base_port: int) -> list[str]:
+    return [
+        *("--redis-port", str(base_port + _PORT_OFFSETS[Port.REDIS])),
+        *("--cache-port", str(base_port + _PORT_OFFSETS[Port.CACHE])),
     ]

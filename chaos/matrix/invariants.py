@@ -11,6 +11,8 @@ import attrs
 
 CURSOR_LIMIT = 2**53
 """JavaScript clients parse cursors as doubles, which are exact only below this limit."""
+LOSS_WINDOW_S = 2.0
+"""With the default settings, a crash may undo writes up to this age."""
 
 
 class ViolationError(Exception):
@@ -42,6 +44,32 @@ class GrowingSet:
             )
         if foreign := found - self.attempted:
             raise ViolationError(f"{len(foreign)} {self.what} were never written, such as {min(foreign)}")
+
+
+@attrs.define
+class AgingWrites:
+    """Acknowledged writes, of which a crash may undo only those younger than `LOSS_WINDOW_S`."""
+
+    _writes: list[tuple[str, float, float]] = attrs.field(factory=list)
+    _crashes: list[tuple[float, float]] = attrs.field(factory=list)
+
+    def record(self, name: str, *, sent_s: float, acknowledged_s: float) -> None:
+        """Record an acknowledged write."""
+        self._writes.append((name, sent_s, acknowledged_s))
+
+    def record_crash(self, begin_s: float, end_s: float) -> None:
+        """Record a crash that happened at some time between ``begin_s`` and ``end_s``."""
+        self._crashes.append((begin_s, end_s))
+
+    def durable(self) -> list[str]:
+        """Return the writes that no crash may have undone."""
+        return [
+            name
+            for name, sent_s, acknowledged_s in self._writes
+            if all(
+                acknowledged_s < begin_s - LOSS_WINDOW_S or end_s < sent_s for begin_s, end_s in self._crashes
+            )
+        ]
 
 
 @attrs.define

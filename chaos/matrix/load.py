@@ -15,7 +15,7 @@ import attrs
 from pycluster.chaos.matrix.cells import Cell, Result, Status
 from pycluster.chaos.matrix.deployments import Deployment
 from pycluster.chaos.matrix.invariants import ViolationError
-from pycluster.chaos.matrix.workloads.base import EXPLICIT_ERRORS, Circumstances, Workload
+from pycluster.chaos.matrix.workloads.base import EXPLICIT_ERRORS, Circumstances, Crash, Workload
 from pycluster.client.errors import ProtocolError, UnexpectedReplyError, UsageError
 from pycluster.runtime.polling import poll
 
@@ -233,6 +233,12 @@ class Load:
         for run in self.runs:
             if run.workload is not None and not run.is_decided:
                 run.workload.handle_restore()
+
+    def handle_crash(self, crash: Crash) -> None:
+        """Notify the workloads of a crash that may have undone recent writes."""
+        for run in self.runs:
+            if run.workload is not None:
+                run.workload.handle_crash(crash)
 
     def verify(self, circumstances: Circumstances) -> None:
         """Stop all workloads, and check their final states."""

@@ -54,9 +54,13 @@ PROCESSES: Mapping[str, Callable[[Deployment], list[ProcessIdentity | None]]] = 
     "supervisor": lambda it: [record_holder(it.directories[0].supervisor_lock_path)],
     "fork-server": lambda it: [_fork_server(it)],
     "proxy": lambda it: [record_holder(it.directories[0].proxy_pid_file)],
-    "relay": lambda it: [record_holder(each.relay_pid_file) for each in it.directories[1:2]],
+    "relay": lambda it: (
+        [] if it.profile.is_readme else [record_holder(each.relay_pid_file) for each in it.directories[1:2]]
+    ),
     "metrics": lambda it: (
-        [] if it.profile.is_container else [record_holder(it.directories[0].metrics_pid_file)]
+        []
+        if it.profile.is_container or it.profile.is_readme
+        else [record_holder(it.directories[0].metrics_pid_file)]
     ),
 }
 """The processes of each kind, with None for one that is not running."""

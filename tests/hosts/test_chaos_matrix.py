@@ -69,6 +69,23 @@ def test_history_is_linearizable_through_faults_at_startup(event: str) -> None:
     assert _run_matrix("--cell", str(cell)) == 1
 
 
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    "event",
+    [
+        "readme-cache-1-power-cut",
+        "readme-store-1-full-disk+crash",
+        "readme-store-3-partition",
+        "readme-cache-3-restart-rolling",
+    ],
+)
+def test_default_settings_keep_jobs_locks_and_deletions(event: str) -> None:
+    if skipped := exclusion(Cell("backlog", Port.REDIS, event), probe_capabilities(single_host=False)):
+        pytest.skip(skipped.reason)
+    assert _run_matrix("--events", event) >= 3
+
+
 @pytest.mark.extended("each event lasts four node timeouts")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("event", ["throttled-processes", "slow-replica", "slow-fsync", "stalled-disk"])

@@ -18,6 +18,8 @@ from pycluster.chaos.matrix.deployments import (
     LOSSY,
     PLACED,
     PUBLISHED_PORTS,
+    README_CACHE,
+    README_STORE,
     REPLICA_PER_ZONE,
     SHIFTING,
     SLOW_DISKS,
@@ -25,11 +27,13 @@ from pycluster.chaos.matrix.deployments import (
     STORE,
     THROTTLED,
     WILDCARD_JOINER,
+    Profile,
 )
 from pycluster.chaos.matrix.events import (
     connections,
     containers,
     data,
+    defaults,
     following,
     network,
     outdated_files,
@@ -132,6 +136,35 @@ def _backup_from(port: Port) -> Event:
         ports=KEYSPACES[keyspace_of(port)],
         needs_hosts=port is Port.RELAY,
     )
+
+
+def _with_defaults(base: Profile, hosts: int) -> dict[str, Event]:
+    """Return the events of a README cluster, each with the workloads that the defaults protect from it."""
+    profile = attrs.evolve(base, hosts=hosts)
+    event = partial(
+        Event,
+        ports=frozenset({Port.NODE, Port.REDIS, Port.CACHE}),
+        workloads=frozenset({"backlog", "sessions"}),
+        profile=profile,
+        needs_hosts=True,
+    )
+    with_locks = frozenset({"backlog", "sessions", "locks"})
+    if hosts == 1:
+        host_losses = {"crash-host": event(defaults.crash_all_hosts)}
+    else:
+        host_losses = {
+            "crash-host": event(defaults.crash_first_host, workloads=with_locks),
+            # The sharded keyspace is eventually consistent, so a cut-off primary loses deletions.
+            "partition": event(partial(network.partition, host_index=0), workloads=with_locks - {"sessions"}),
+        }
+    return {
+        "restart-rolling": event(defaults.restart_without_errors, is_planned=True, workloads=with_locks),
+        **host_losses,
+        "full-disk+crash": event(defaults.crash_with_full_disks, needs_disks=True),
+        "power-cut": event(
+            defaults.cut_power, reboots=True, profile=attrs.evolve(profile, file_system="ext4")
+        ),
+    }
 
 
 _RESTART_PRIMARY = Event(partial(processes.restart_nodes, node_ids=primary_ids), is_planned=True)
@@ -275,6 +308,12 @@ EVENTS: Mapping[str, Event] = {
     "shift-sizes": Event(shift_sizes, profile=SHIFTING),
     **{f"snapshot-{name}": _after_snapshot(_UNCOMPRESSED[name]) for name in _WITH_SNAPSHOTS},
     "snapshot-lag+crash-replica": _after_snapshot(Event(outdated_files.crash_stalled_replica)),
+    **{
+        f"readme-{kind}-{hosts}-{name}": event
+        for kind, profile in (("store", README_STORE), ("cache", README_CACHE))
+        for hosts in (1, 3)
+        for name, event in _with_defaults(profile, hosts).items()
+    },
     **{f"compressed-{name}": _compressed(_UNCOMPRESSED[name]) for name in COMPRESSED_EVENTS},
     **{f"memory-{name}": _with_full_cache(event) for name, event in _WITH_FULL_CACHE.items()},
 }

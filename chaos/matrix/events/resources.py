@@ -4,7 +4,7 @@ import itertools
 import statistics
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 
 from pycluster.chaos.disks import fill_disk
 from pycluster.chaos.matrix.deployments import FULL_BACKLOG_BYTES
@@ -77,12 +77,19 @@ def resync(stage: Stage) -> None:
 
 def full_disk(stage: Stage, *, hosts: slice) -> None:
     """Fill the disks of some hosts for a while."""
+    with filled_disks(stage, hosts):
+        time.sleep(FULL_DISK_S)
+
+
+@contextmanager
+def filled_disks(stage: Stage, hosts: slice) -> Iterator[None]:
+    """Fill the disks of some hosts, and free the space after the block."""
     with ExitStack() as stack:
         for directory in stage.deployment.directories[hosts]:
             filler = directory.path / "chaos.filler"
             stack.callback(filler.unlink, missing_ok=True)
             fill_disk(filler)
-        time.sleep(FULL_DISK_S)
+        yield
 
 
 def _overrun_backlog(topology: Topology, shard: ShardRecord) -> None:

@@ -8,6 +8,7 @@ from pycluster.chaos.matrix.workloads.caches import Guards, TaggedCaches
 from pycluster.chaos.matrix.workloads.compression import CompressedCache
 from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
 from pycluster.chaos.matrix.workloads.data_types import Filters, Search
+from pycluster.chaos.matrix.workloads.defaults import Backlog, Sessions
 from pycluster.chaos.matrix.workloads.django_cache import DjangoNearCache
 from pycluster.chaos.matrix.workloads.expiring import ExpiringKeys
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
@@ -22,6 +23,8 @@ from pycluster.chaos.matrix.workloads.tracking import Tracking
 
 WORKLOADS: Mapping[str, type[Workload]] = {
     "queues": Queues,
+    "backlog": Backlog,
+    "sessions": Sessions,
     "locks": Locks,
     "limiters": Limiters,
     "counters": Counters,

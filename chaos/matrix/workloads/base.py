@@ -31,6 +31,19 @@ class Circumstances:
     closes_ports: bool = False
 
 
+@attrs.frozen(kw_only=True)
+class Crash:
+    """A crash of hosts at some time between two readings of `time.monotonic`.
+
+    Attributes:
+        is_total: Whether every host crashed, so that only files remain.
+    """
+
+    begin_s: float
+    end_s: float
+    is_total: bool
+
+
 class Workload(ABC):
     """One feature in use at one port. Its methods raise `ViolationError`, or one of `EXPLICIT_ERRORS`.
 
@@ -77,6 +90,9 @@ class Workload(ABC):
 
     def handle_restore(self) -> None:  # noqa: B027
         """Drop any state that deleting and restoring all keys invalidates. No step is running."""
+
+    def handle_crash(self, crash: Crash) -> None:  # noqa: B027
+        """Allow the losses that the default settings permit in ``crash``. Steps may be running."""
 
     def connect(self, **settings: Any) -> Cluster[str]:
         """Create a client for the workload's port, which the runner closes."""

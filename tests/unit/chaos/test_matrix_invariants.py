@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, suppress
 import pytest
 
 from pycluster.chaos.matrix.invariants import (
+    AgingWrites,
     AtMostOnce,
     CachedRow,
     CounterBounds,
@@ -39,6 +40,19 @@ def test_listing_needs_every_acknowledged_element_and_no_foreign_one():
         documents.check("ac")
     with pytest.raises(ViolationError, match="never written, such as d"):
         documents.check("abd")
+
+
+@pytest.mark.parametrize(
+    ("sent_s", "acknowledged_s", "is_durable"),
+    [(7.8, 7.9, True), (7.9, 8.1, False), (10.5, 10.6, False), (10.9, 15, False), (11.1, 11.2, True)],
+)
+def test_crash_may_undo_only_the_writes_of_its_last_two_seconds(sent_s, acknowledged_s, is_durable):
+    writes = AgingWrites()
+    writes.record("job", sent_s=sent_s, acknowledged_s=acknowledged_s)
+    assert writes.durable() == ["job"]
+    writes.record_crash(10, 11)
+    writes.record_crash(30, 31)
+    assert writes.durable() == (["job"] if is_durable else [])
 
 
 def test_scan_that_ends_without_an_element_is_rejected():
