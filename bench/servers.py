@@ -22,6 +22,8 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
 # Disable persistence, so that only the in-memory data path is compared.
 NO_PERSISTENCE_OPTIONS = ("--save", "", "--appendonly", "no")
+STORE_PERSISTENCE_OPTIONS = ("--appendonly", "yes", "--appendfsync", "everysec")
+"""The options that give a server the default durability of a cluster's store."""
 # Some startups load a 2 GB snapshot.
 START_TIMEOUT_S = 60.0
 WAIT_TIMEOUT_S = 300.0

@@ -7,6 +7,8 @@ KIND_SETTINGS = ("maxmemory-policy", "eviction-protect")
 """The settings that `is_cache` reads."""
 PERSISTENCE_DEFAULT_SETTING = "persistence-default"
 """The hidden setting of a node that holds its `PersistenceDefault`."""
+PERSISTENCE_SETTINGS = ("save", "appendonly")
+"""The settings that the default determines. If the user sets one of them, it determines neither."""
 
 
 class PersistenceDefault(StrEnum):

@@ -5,7 +5,7 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pycluster.supervisor.configuration.settings import SAVE_POINTS_DEFAULT
+from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
 
 # Imported for type checking only, so that commands such as `node` do not load the cluster modules.
 if TYPE_CHECKING:

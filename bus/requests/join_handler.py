@@ -85,6 +85,7 @@ class JoinHandler:
             redis_ports=_timeouts_by_port(proxy_ports, "redis"),
             cache_ports=_timeouts_by_port(proxy_ports, "cache"),
             proxy_workers=config.get("proxy_workers", 0),
+            defaulted=tuple(config.get("defaulted", ())),
         )
 
     def _own_address_change(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:

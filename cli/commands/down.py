@@ -11,7 +11,11 @@ from pycluster.supervisor.diagnostics.versions import check_safe_to_stop
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
-from pycluster.supervisor.processes.shutdown.host import stop_cluster, stop_deleted_cluster
+from pycluster.supervisor.processes.shutdown.host import (
+    check_stores_can_save,
+    stop_cluster,
+    stop_deleted_cluster,
+)
 from pycluster.supervisor.wording import join_truncated
 
 
@@ -21,7 +25,7 @@ def down(*, path: Path) -> None:
     """Stop all processes of the cluster on this host.
 
     Waits until the nodes have saved their data, if persistence is enabled. Also works if the supervisor has
-    died or hangs.
+    died or hangs. If a store with the default persistence cannot save, nothing is stopped.
 
     \b
     Examples:
@@ -32,6 +36,7 @@ def down(*, path: Path) -> None:
     stop_deleted_cluster(ClusterDirectory(path))
     directory, config = open_cluster(path)
     check_safe_to_stop(directory, config)
+    check_stores_can_save(directory, config)
     notes = shutdown_warnings(directory, config)
     stopped = stop_cluster(directory, config)
     if stopped is None:

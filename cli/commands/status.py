@@ -45,6 +45,7 @@ from pycluster.supervisor.monitoring.collector import probe_nodes
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.monitoring.meters import UsageMeter
 from pycluster.supervisor.monitoring.report.capacity import describe_capacities, port_capacities
+from pycluster.supervisor.monitoring.report.crash_loss import describe_crash_losses
 from pycluster.supervisor.monitoring.report.report import (
     SERVING,
     SILENT,
@@ -246,6 +247,7 @@ def status_text(
         lines.append(f"no supervisor, {bus}; run `{up}` {purpose}")
     if report.unix_sockets:
         lines.append(f"Unix sockets for local clients: redis-cli -s {report.unix_sockets}/PORT.sock")
+    lines += describe_crash_losses(report.nodes)
     # Omit the replication columns if there are no replicas.
     replication = REPLICATION_COLUMNS if any(node.primary for node in report.nodes) else ()
     # Omit the failover column if there has never been a failover.

@@ -180,7 +180,7 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
     click.option(
         "--appendonly",
         type=YES_NO,
-        help="Log every write to an append-only file (AOF).  [default: no]",
+        help="Log every write to an append-only file (AOF).  [default: yes, except for a cache]",
     ),
     click.option(
         "--appendfsync",

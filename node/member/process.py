@@ -38,6 +38,7 @@ from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
 from pycluster.node.obsolete_files import latest_cutoff
+from pycluster.node.persistence_default import follow_eviction_settings
 from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.listening import ListenError, listen, listen_local_socket
@@ -208,6 +209,7 @@ async def serve_member(
     damaged.begin_loading(stored)
 
     def apply_settings() -> None:
+        follow_eviction_settings(engine)
         entries.record_settings()
         member.apply_settings()
         shard_state.report_state_change()

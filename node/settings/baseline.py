@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
+from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS, PersistenceDefault
 from pycluster.node._engine import Engine
 from pycluster.node.setting_facts import facts_by_name
 from pycluster.runtime.user_lines import USERS, lines_of_file
@@ -9,7 +10,7 @@ from pycluster.runtime.user_lines import USERS, lines_of_file
 
 def current_settings(engine: Engine) -> dict[str, str]:
     """Return a node's current settings, including its users unless they are in an ACL file."""
-    settings = engine.config_get("*")
+    settings = engine.config_get("*") | engine.config_get(PERSISTENCE_DEFAULT_SETTING)
     users = "" if settings["aclfile"] else lines_of_file(engine.users_text())
     return {**settings, USERS: users}
 
@@ -56,4 +57,14 @@ class SettingsBaseline:
                 value = configured
             if value != self._assigned[name] or name in self._reassigned:
                 changed[name] = value
+        changed.pop(PERSISTENCE_DEFAULT_SETTING, None)
+        if _has_persistence_default(current):
+            # As overrides, the values of a default would become the user's own.
+            return {name: value for name, value in changed.items() if name not in PERSISTENCE_SETTINGS}
+        if _has_persistence_default(self._assigned):
+            return changed | {name: current[name] for name in PERSISTENCE_SETTINGS}
         return changed
+
+
+def _has_persistence_default(settings: Mapping[str, str]) -> bool:
+    return settings.get(PERSISTENCE_DEFAULT_SETTING, PersistenceDefault.NONE) != PersistenceDefault.NONE

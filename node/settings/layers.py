@@ -7,7 +7,23 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
+from pycluster.cluster.shard_kind import (
+    PERSISTENCE_DEFAULT_SETTING,
+    PERSISTENCE_SETTINGS,
+    PersistenceDefault,
+    is_cache,
+)
+
 CERTIFICATE_RELOAD_INTERVAL_S = "10"
+SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
+"""Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000."""
+STORE_SETTINGS = {"appendonly": "yes", PERSISTENCE_DEFAULT_SETTING: PersistenceDefault.STORE.value}
+"""The settings that replace the default of a cache with that of a store."""
+_REDIS_PERSISTENCE = {
+    "save": SAVE_POINTS_DEFAULT,
+    "appendonly": "no",
+    PERSISTENCE_DEFAULT_SETTING: PersistenceDefault.NONE.value,
+}
 
 
 class Source(StrEnum):
@@ -48,6 +64,11 @@ def resolve_node(assigned: Resolved, saved: Mapping[str, str]) -> Resolved:
         saved: The overrides that CONFIG REWRITE has saved in the node's `node.conf`.
     """
     with_defaults = assigned._replace(values=member_settings(assigned.values))
+    default = assigned.values.get(PERSISTENCE_DEFAULT_SETTING)
+    if default and saved.keys() & PERSISTENCE_SETTINGS:
+        with_defaults = with_defaults.overridden(Source.DEFAULT, _REDIS_PERSISTENCE)
+    elif default == PersistenceDefault.CACHE and not is_cache({**assigned.values, **saved}):
+        with_defaults = with_defaults.overridden(Source.DEFAULT, STORE_SETTINGS)
     return with_defaults.overridden(Source.SAVED, saved)
 
 

@@ -10,11 +10,14 @@ from typing import ClassVar
 
 import attrs
 
+from pycluster.cluster.shard_kind import PERSISTENCE_SETTINGS
+from pycluster.node.settings.layers import Source
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently
 from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.progress import create_progress
@@ -59,28 +62,33 @@ def start_initial_files(
     write. `dropped` names the settings whose per-node overrides were removed.
     Blocks until each node has replied or timed out.
     """
-    kind = _required_file_kind(after)
-    is_new = kind is not _required_file_kind(before) or {"appendonly", "save"}.intersection(dropped)
-    if kind is None or not (is_new or kind.SETTING in given):
-        return {}
-    alive = adoption.running_nodes(directory, after)
-    files = {
-        plan: kind(target=Target.for_local_node(after, plan), last_active_ms=clock.monotonic_ms())
-        for plan in after.active_nodes
-        if plan.node_id in alive
-    }
-    if is_new:
-        poll_pending(files.values())
-        return files
-    retried = map_concurrently(InitialFile.retry, files.values())
-    return dict(compress(files.items(), retried))
+    alive, is_dropped = (
+        adoption.running_nodes(directory, after),
+        not {*dropped}.isdisjoint(PERSISTENCE_SETTINGS),
+    )
+    new: dict[NodePlan, InitialFile] = {}
+    repeated: dict[NodePlan, InitialFile] = {}
+    for plan in after.active_nodes:
+        if plan.node_id not in alive or (kind := _required_file_kind(after, plan.plain_port)) is None:
+            continue
+        file = kind(target=Target.for_local_node(after, plan), last_active_ms=clock.monotonic_ms())
+        if is_dropped or kind is not _required_file_kind(before, plan.plain_port):
+            new[plan] = file
+        elif kind.SETTING in given:
+            repeated[plan] = file
+    poll_pending(new.values())
+    retried = map_concurrently(InitialFile.retry, repeated.values())
+    return new | dict(compress(repeated.items(), retried))
 
 
-def _required_file_kind(config: ClusterConfig) -> type[InitialFile] | None:
-    """Return the kind of file that a node would load after a crash."""
-    if config.settings.get("appendonly") == "yes":
+def _required_file_kind(config: ClusterConfig, plain_port: int) -> type[InitialFile] | None:
+    """Return the kind of file that a port's nodes would load after a crash."""
+    settings = shard_settings(config, plain_port)
+    if settings.values.get("appendonly", "").lower() == "yes":
         return InitialAof
-    return InitialSnapshot if config.saves_on_shutdown else None
+    # As in Redis, a client's `CONFIG SET save` takes no snapshot.
+    has_save_points = settings.values.get("save", "").strip() and settings.source("save") is not Source.CLIENT
+    return InitialSnapshot if has_save_points else None
 
 
 @attrs.define(kw_only=True)

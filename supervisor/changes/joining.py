@@ -25,6 +25,7 @@ from pycluster.runtime.setting_scopes import (
 from pycluster.runtime.user_lines import USERS, each_line, user_name, with_password
 from pycluster.runtime.zones import ZONE_SETTING
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK, inherited_marks
 from pycluster.supervisor.configuration.port_records import read_ports
 from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -178,18 +179,19 @@ class JoiningHost:
             replicas=self.cluster.replicas,
             nodes=(),
             settings=self.merge_settings(settings),
+            defaulted=tuple(name for name in inherited_marks(self.cluster.defaulted) if name not in settings),
             bus_port=self.identity.bus_port,
         ).with_announce_host("" if bus_host == host else bus_host, is_detected=self.is_address_detected)
 
     def merge_settings(self, up_options: Mapping[str, str]) -> dict[str, str]:
         """Merge the cluster's settings with this host's options. Raises `InputError` if they conflict."""
-        shared = self.cluster.settings
+        shared, has_defaults = self.cluster.settings, SHARD_DEFAULTS_MARK in self.cluster.defaulted
         for name, default in UNIFORM_SETTINGS.items():
             cluster_value = shared.get(name, default)
             if up_options.get(name, cluster_value) != cluster_value:
-                raise InputError(
-                    f"--{name} must be the same on all hosts, and the cluster uses --{name} {cluster_value}"
-                )
+                is_per_shard = name == "appendonly" and name not in shared and has_defaults
+                usage = "does not set it" if is_per_shard else f"uses --{name} {cluster_value}"
+                raise InputError(f"--{name} must be the same on all hosts, and the cluster {usage}")
         local = {*_LOCAL_FILE_SETTINGS, ZONE_SETTING}
         settings = {name: value for name, value in shared.items() if name not in local} | {**up_options}
         if USERS in up_options:

@@ -15,6 +15,7 @@ from typing import Any
 import attrs
 import hiredis
 
+from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
 from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
@@ -55,6 +56,7 @@ _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 _BUSY_ERROR = "BUSY"
 _UNAFFECTED_TIMEOUT_S = 0.25
 """How long a change waits for a node that it does not affect."""
+_DEFAULT_PERSISTENCE = (*PERSISTENCE_SETTINGS, PERSISTENCE_DEFAULT_SETTING)
 _USERS_PER_BATCH = 500
 """Few enough commands for a busy node to answer them within the timeout."""
 _LIMITS_TIMEOUT_S = 2.0
@@ -226,13 +228,33 @@ def _reconcile(
             if name != USERS and not name.startswith(USER_SETTING_PREFIX)
         }
         users = [name for name in names if name not in changes]
+        changes = _with_persistence_default(changes, settings, directory.node_directory(plan))
         errors = {**progress.errors, **_send(Target.for_local_node(config, plan), changes, users, config)}
+        errors = {name: text for name, text in errors.items() if name in progress.pending}
         pending = {name: each for name, each in progress.pending.items() if name in errors}
         progress = attrs.evolve(progress, pending=pending, errors=errors)
         request(applied=[name for name in names if name not in errors])
     except OSError as exc:
         return attrs.evolve(progress, silence=str(exc).removeprefix(_BUSY_ERROR).strip() or repr(exc))
     return progress
+
+
+def _with_persistence_default(
+    changes: dict[str, str], settings: Mapping[str, str], folder: Path
+) -> dict[str, str]:
+    """Complete a change of the default persistence, because a node takes a part of it as the user's choice.
+
+    A node keeps the persistence that CONFIG REWRITE has saved in its `folder`. Raises `OSError`.
+    """
+    if PERSISTENCE_DEFAULT_SETTING not in settings or not changes.keys() & PERSISTENCE_SETTINGS:
+        return changes
+    try:
+        is_overridden = bool(drop_overrides(folder, PERSISTENCE_SETTINGS, dry_run=True))
+    except ConfigFileError as exc:
+        raise OSError(f"{folder / KEPT_NAME}: {exc}") from exc
+    if is_overridden:
+        return {name: value for name, value in changes.items() if name not in PERSISTENCE_SETTINGS}
+    return changes | {name: settings[name] for name in _DEFAULT_PERSISTENCE}
 
 
 def _request_node(path: Path, request: Mapping[str, object], timeout_s: float) -> Any:
@@ -291,6 +313,8 @@ def changed_settings(
     dropped = names_at_port(dropped, plan.plain_port)
     if users_in_setting_names(dropped):
         dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
+    if old.pop(PERSISTENCE_DEFAULT_SETTING, "") != new.pop(PERSISTENCE_DEFAULT_SETTING, ""):
+        dropped = {*dropped, *PERSISTENCE_SETTINGS}
     for name in {*old, *dropped} - new.keys():
         new[name] = setting_default(name)
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
@@ -402,12 +426,11 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     """Apply settings to a node with CONFIG SET, and return the errors by name. Raises `OSError`."""
     # A certificate and its key must change together. So must the eviction settings, or a lower limit would
     # evict keys under the old policy. A moment with neither snapshots nor an AOF would make the data files
-    # obsolete.
-    persistence = [name for name in changes if name in ("save", "appendonly")]
+    # obsolete, and the default persistence must match the eviction settings.
+    storage = [name for name in changes if name in (*_DEFAULT_PERSISTENCE, *EVICTION_SETTINGS)]
     tls = [name for name in changes if name.startswith("tls-")]
-    eviction = [name for name in changes if name in EVICTION_SETTINGS]
-    groups = [[name] for name in changes if name not in (*tls, *eviction, *persistence, COMPRESSION_SETTING)]
-    groups += filter(None, (persistence, eviction, tls))
+    groups = [[name] for name in changes if name not in (*tls, *storage, COMPRESSION_SETTING)]
+    groups += filter(None, (storage, tls))
     commands = [
         ("CONFIG", "SET", *(arg for name in names for arg in (name, changes[name]))) for names in groups
     ]

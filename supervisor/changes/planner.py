@@ -32,6 +32,7 @@ from pycluster.supervisor.configuration.port_facts import describe_ports, with_p
 from pycluster.supervisor.configuration.swaps import swaps_for
 from pycluster.supervisor.configuration.user_history import UserHistory, declarations
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER
+from pycluster.supervisor.directory.node_settings import with_recorded_stores
 
 if TYPE_CHECKING:
     from pycluster.cluster.messages.join import ClusterInfoReply
@@ -47,6 +48,7 @@ def make_plan(options: UpOptions, seen: Observation) -> Plan:
     changes_placement = seen.placement is not None and options.placement.differs_from(seen.placement)
     plan = attrs.evolve(
         plan,
+        config=with_recorded_stores(plan.config),
         backups=options.backups.applied_to(seen) if options.backups else None,
         follower=options.follow.applied_to(seen) if options.follow else None,
         placement=options.placement if changes_placement else None,

@@ -15,6 +15,7 @@ from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.reporting.logs import LogFormat
 from pycluster.supervisor.configuration.cluster_wide_value import ClusterWideValue
 from pycluster.supervisor.configuration.local_users import without_deleted_users
+from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK
 from pycluster.supervisor.configuration.port_entries import entries_for_settings
 from pycluster.supervisor.configuration.resolver import resolve_host
 from pycluster.supervisor.configuration.settings import (
@@ -51,7 +52,8 @@ class ClusterConfig(Topology):
         bind: The addresses that nodes listen on.
         given: The settings passed to `up` on this host (`settings` in the file).
         defaulted: The names of settings that hold a default, not an explicit value. It includes
-            `announce-host` if `announce_host` was detected when the host joined.
+            `announce-host` if `announce_host` was detected when the host joined, and the marks of
+            `persistence_defaults`.
         bus_port: The port at which other hosts reach the bus; 0 if there is none.
         bus_secret: Authenticates buses to each other. It is rotated like `secret`.
         announce_host: The address at which other hosts reach this one, if it differs from `host`.
@@ -146,6 +148,11 @@ class ClusterConfig(Topology):
             defaulted=tuple(name for name in defaults if name not in settings),
             log_format=log_format,
         )
+
+    @property
+    def has_shard_defaults(self) -> bool:
+        """Whether stores and caches get their own defaults. False until all hosts have left release 0.9.0."""
+        return SHARD_DEFAULTS_MARK in self.defaulted
 
     @property
     def is_announce_host_detected(self) -> bool:
@@ -257,7 +264,7 @@ class ClusterConfig(Topology):
 
     @property
     def saves_on_shutdown(self) -> bool:
-        """True if nodes save a snapshot on shutdown, which they do if save points are configured."""
+        """True if nodes save on shutdown, which they do by default and with explicit save points."""
         return bool(self.settings.get("save", "").strip())
 
     @property

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, contextmanager
 lazy import hashlib
 
+from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
 from pycluster.runtime.parsing.units import QUANTITY_PATTERN
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.setting_scopes import SECRET_SETTINGS
@@ -17,8 +18,6 @@ lazy from pycluster.node.acl_file import load_acl_file
 lazy from pycluster.node.setting_facts import facts_by_name
 lazy from pycluster.node.settings.units import to_engine_units
 
-# Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000.
-SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
 STOP_WRITES_SETTING = "stop-writes-on-bgsave-error"
 # The engine's default, which matches Redis.
 MAXCLIENTS_DEFAULT = 10_000

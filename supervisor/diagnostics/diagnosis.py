@@ -27,6 +27,7 @@ from pycluster.supervisor.diagnostics.checks.host_checks import (
     check_lease_expiries,
     check_membership,
 )
+from pycluster.supervisor.diagnostics.checks.persistence_checks import check_aof_space
 from pycluster.supervisor.diagnostics.checks.process_checks import (
     check_exits,
     check_processes,
@@ -156,6 +157,7 @@ def _query(
 def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
     yield from check_disk_and_certificate(host.directory, host.config, cluster.format_cmd)
     yield from check_damaged_files(host.directory, cluster)
+    yield from check_aof_space(host.directory, cluster)
     yield from check_processes(host, cluster, supervisor)
     yield from check_cpu_quota(host, cluster)
     yield from check_lease_expiries(host.directory.path, cluster.format_cmd)

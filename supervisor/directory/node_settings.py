@@ -3,6 +3,9 @@
 import math
 from collections.abc import Mapping
 
+import attrs
+
+from pycluster.cluster.shard_kind import is_cache
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, is_redis_shard, received_facts
@@ -14,6 +17,14 @@ from pycluster.supervisor.configuration.memory import (
     is_cache_policy,
     parse_size,
     safe_cache_bytes,
+)
+from pycluster.supervisor.configuration.persistence_defaults import (
+    aof_mark,
+    awaits_disk_space,
+    is_persistence_unset,
+    save_mark,
+    with_persistence_default,
+    with_port_marks,
 )
 from pycluster.supervisor.configuration.port_entries import port_entries
 from pycluster.supervisor.configuration.resolver import resolve_shard
@@ -27,6 +38,35 @@ _MIB = 1 << 20
 def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
     """Return the settings of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
     share = maxmemory_share(config, plain_port) if config.cache else ""
+    return with_persistence_default(_stated_settings(config, plain_port, share), config.defaulted, plain_port)
+
+
+def settings_without_shares(config: ClusterConfig, plain_port: int) -> Resolved:
+    """Like `shard_settings`, without the default persistence and the size of `--cache`. No I/O."""
+    return _stated_settings(config, plain_port, str(SHARE_BYTES_MIN) if config.cache else "")
+
+
+def with_recorded_stores(config: ClusterConfig) -> ClusterConfig:
+    """Mark the shards that have the default of a store, so that they keep their AOF if they become caches.
+
+    The marks of a shard end when its port closes, and when the user sets its persistence.
+    """
+    if not config.has_shard_defaults:
+        return config
+    marks = set()
+    for port in (0, *config.plain_ports):
+        settings = settings_without_shares(config, port)
+        if not is_persistence_unset(settings):
+            continue
+        if aof_mark(port) in config.defaulted or not is_cache(settings.values):
+            marks |= {save_mark(port)}.intersection(config.defaulted)
+            if not awaits_disk_space(config.defaulted, port):
+                marks.add(aof_mark(port))
+    defaulted = with_port_marks(config.defaulted, marks)
+    return config if defaulted == config.defaulted else attrs.evolve(config, defaulted=defaulted)
+
+
+def _stated_settings(config: ClusterConfig, plain_port: int, share: str) -> Resolved:
     entries = (each for each in port_entries(config.common) if each.port == plain_port)
     changed_by_clients = {each.setting: config.common[each.name].value for each in entries}
     return _configured_settings(config, plain_port, share).overridden(Source.CLIENT, changed_by_clients)

@@ -8,9 +8,11 @@ import attrs
 from pycluster.cluster.view import Health, NodeRecord, Role
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.port_records import memcached_records, proxy_records
+from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.monitoring.data_files import describe_disk_problem
 from pycluster.supervisor.monitoring.meters import CommandRateMeter
 from pycluster.supervisor.monitoring.node_info import ClusterNodesEntry, NodeInfo
+from pycluster.supervisor.monitoring.report.crash_loss import describe_crash_loss
 from pycluster.supervisor.monitoring.report.report import (
     FAILED,
     SERVING,
@@ -45,6 +47,9 @@ def build_report(
     names = {node_id: entry.address for node_id, entry in entries.items()}
     names |= {plan.node_id: plan.name for plan in config.nodes}
     ids_by_port = {plan.port: plan.node_id for plan in config.nodes}
+    settings = {
+        port: shard_settings(config, port).values for port in {plan.plain_port for plan in config.nodes}
+    }
 
     def local_report(plan: NodePlan) -> NodeReport:
         process, entry = processes[plan.node_id], entries.get(plan.node_id)
@@ -70,7 +75,13 @@ def build_report(
         )
         if (reply := node_replies.get(plan.node_id)) is None:
             return node
-        node = attrs.evolve(node, disk_problem=describe_disk_problem(directory, config, plan, reply))
+        node = attrs.evolve(
+            node,
+            disk_problem=describe_disk_problem(directory, config, plan, reply),
+            crash_loss=describe_crash_loss(
+                settings[plan.plain_port], has_aof=bool(reply.number("aof_enabled"))
+            ),
+        )
         return _with_reply(node, reply, node_replies.get(primary_id), loads or CommandRateMeter())
 
     local_ids = {plan.node_id for plan in config.active_nodes}

@@ -20,6 +20,7 @@ from pycluster.runtime.reporting.line_queue import LineQueue
 from pycluster.supervisor.changes.checks.open_files import ClientCapacity
 from pycluster.supervisor.monitoring.report.capacity import describe_memory
 from pycluster.supervisor.monitoring.report.connection_help import Credentials, connection_instructions
+from pycluster.supervisor.monitoring.report.crash_loss import describe_crash_losses
 from pycluster.supervisor.monitoring.report.report import SERVING, ClusterReport, NodeReport
 from pycluster.supervisor.monitoring.report.table import COLUMNS, INITIAL_WIDTHS, fit_columns, format_row
 lazy from pycluster.supervisor.terminal import Terminal
@@ -107,7 +108,9 @@ class Display(ABC):
             if awaited_hosts:
                 state = f"this host is up and will serve once the other hosts are reachable\n{awaited_hosts}"
             origin = [f"cluster   {self._options.origin}"] if self._options.origin else []
-            summary = [*origin, *describe_memory(report), connect]
+            losses = describe_crash_losses(report.nodes)
+            disk = [f"{'' if index else 'disk':10}{line}" for index, line in enumerate(losses)]
+            summary = [*origin, *describe_memory(report), *disk, connect]
             self.show_note("\n".join(["", state, "", *summary]))
         else:
             self.show_note("this host has no nodes; it only acts as a voter when needed\n")
@@ -140,13 +143,13 @@ class Display(ABC):
         """Announce the shutdown. With `saves`, the nodes write their data to disk first."""
         detail = "; nodes are saving their data (press Ctrl-C again to kill them)" if saves else ""
         self.close()
-        self._print_unless_detached(f"stopping{detail}")
+        self.show_unless_detached(f"stopping{detail}")
         for note in notes:
-            self._print_unless_detached(note)
+            self.show_unless_detached(note)
 
     def show_stopped(self) -> None:
         """Announce that all processes have exited."""
-        self._print_unless_detached("stopped")
+        self.show_unless_detached("stopped")
 
     def close(self) -> None:  # noqa: B027 - only the live display needs cleanup
         """Restore the terminal. Idempotent."""
@@ -157,7 +160,8 @@ class Display(ABC):
     @abstractmethod
     def _finish_table(self, report: ClusterReport) -> None: ...
 
-    def _print_unless_detached(self, text: str) -> None:
+    def show_unless_detached(self, text: str) -> None:
+        """Print a message, unless the output already goes to the log."""
         if self._options.is_foreground or not self._is_ready:
             self._events.flush()
             self.show_note(text)

@@ -14,6 +14,7 @@ from pycluster.runtime.lifecycle.shutdown_marker import create_shutdown_marker, 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import with_recorded_stores
 from pycluster.supervisor.duties.follower_manager import FollowerManager
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.connections.probe import Target
@@ -130,7 +131,7 @@ class ProcessTree:
 
     def apply_config(self, config: ClusterConfig) -> None:
         """Use this config for all processes started from now on."""
-        self.config = config
+        self.config = config = with_recorded_stores(config)
         for helper in self._helpers:
             helper.apply_config(config)
         self._children.config = config
@@ -154,7 +155,7 @@ class ProcessTree:
 
     async def store_config(self, config: ClusterConfig) -> None:
         """Write `cluster.json`. The caller must hold the change lock. Raises `SupervisorError`."""
-        await trio.to_thread.run_sync(self.directory.write_config, config)
+        await trio.to_thread.run_sync(self.directory.write_config, with_recorded_stores(config))
 
     def open_ports(self, config: ClusterConfig) -> None:
         """Listen on the plain, memcached and proxy ports of this config. Raises `InputError`."""
@@ -229,14 +230,14 @@ class ProcessTree:
                 raise StartError(f"{each.name} has left the cluster")
             await self._children.wait_changed()
 
-    async def stop(self) -> list[str]:
+    async def stop(self, keeps_store: Callable[[NodePlan], bool] = lambda _plan: False) -> list[str]:
         """Stop all processes gracefully, without restarting them.
 
         The follower and the proxy stop first, while the nodes can still reply. The bus is stopped next, so
         that it does not treat the node exits as failures. In a multi-host cluster it is stopped last, because
         it has to switch over to the other hosts' nodes.
 
-        Returns a message for each node that did not exit cleanly.
+        `keeps_store` is as in `stop_nodes`. Returns a message for each node that did not exit cleanly.
         """
         self._children.is_stopping = True
         is_multi_host = await trio.to_thread.run_sync(has_other_hosts, self.directory)
@@ -254,7 +255,7 @@ class ProcessTree:
         await self._children.wait_idle()
         bus = [] if self.bus.identity is None else [self.bus.identity]
         if is_multi_host:
-            problems = await self._stop_nodes(self.nodes)
+            problems = await self._stop_nodes(self.nodes, keeps_store)
             await self._stop_helpers()
             await trio.to_thread.run_sync(stop_all, bus)
             return problems
@@ -262,7 +263,7 @@ class ProcessTree:
         await self._stop_helpers()
         if self.config.is_persistence_implicitly_off:
             await trio.to_thread.run_sync(enable_save_on_sigterm, self.directory, self.config)
-        problems = await self._stop_nodes(self.nodes)
+        problems = await self._stop_nodes(self.nodes, keeps_store)
         if not self.config.has_persistence:
             # A node that was signalled before the full shutdown was marked has left an unwanted restart
             # snapshot.
@@ -286,10 +287,14 @@ class ProcessTree:
             for helper in self._helpers:
                 tasks.start_soon(helper.stop)
 
-    async def _stop_nodes(self, nodes: Sequence[Child]) -> list[str]:
+    async def _stop_nodes(
+        self, nodes: Sequence[Child], keeps_store: Callable[[NodePlan], bool] = lambda _plan: False
+    ) -> list[str]:
         alive = {each.plan.node_id: each.identity for each in nodes if each.plan and each.identity}
         exits = [(each.plan, each, each.exited) for each in nodes if each.plan and each.identity]
-        stop = partial(stop_nodes, self.config, alive, is_forced=lambda: self._is_killed)
+        stop = partial(
+            stop_nodes, self.config, alive, is_forced=lambda: self._is_killed, keeps_store=keeps_store
+        )
         # A restart that gives up leaves the node to finish its save.
         problems = await trio.to_thread.run_sync(stop, abandon_on_cancel=True)
         with trio.move_on_after(EXIT_NOTICE_TIMEOUT_S):

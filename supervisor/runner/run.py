@@ -13,6 +13,7 @@ import trio
 from pycluster.cluster.wire import to_plain
 from pycluster.runtime import clock
 from pycluster.supervisor.changes.launch import DirectoryClaim
+from pycluster.supervisor.configuration.cluster_config import NodePlan
 from pycluster.supervisor.diagnostics.diagnosis import own_findings
 from pycluster.supervisor.diagnostics.hosts import shutdown_warnings
 from pycluster.supervisor.directory.adoption import running_nodes
@@ -21,6 +22,7 @@ from pycluster.supervisor.monitoring.connections.control import ControlServer
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.processes.forker import Forker, ForkServerProcess
 from pycluster.supervisor.processes.plain_sockets import PlainSockets
+from pycluster.supervisor.processes.shutdown.nodes import save_failure_message
 from pycluster.supervisor.runner.announcement import announce
 from pycluster.supervisor.runner.children import Child, ChildEvent
 from pycluster.supervisor.runner.display import Display
@@ -73,6 +75,8 @@ class SupervisorRun:
         self._stopped = trio.Event()
         self._problems: list[str] = []
         self._is_interrupted = False
+        self._unsaved_stores: set[NodePlan] | None = None
+        """The stores for which the stop has waited. None if it must not wait, because no user is there."""
         self._token = clock.new_token()
         self.replacement: ReexecCommand | None = None
         """The program that takes over the bus and the nodes after `run` returns; None if they were
@@ -117,8 +121,10 @@ class SupervisorRun:
                 tasks.start_soon(self._host.restarter.restart_each, self._claimed.applied.to_restart)
                 tasks.start_soon(rotate_weak_secrets, self._host.tree)
                 self._host.may_sync_settings.set()
+                self._unsaved_stores = set() if self._lifeline is None else None
                 tasks.start_soon(self._host.committer.run)
                 tasks.start_soon(self._host.backups.run)
+                tasks.start_soon(self._host.upgrader.run)
                 tasks.start_soon(manage_port_replicas, self._host.tree, self._host.membership)
                 tasks.start_soon(remove_replaced_hosts, self._directory)
                 if self._claimed.plan.placement is not None:
@@ -131,7 +137,7 @@ class SupervisorRun:
                 if failure is None:
                     notes = shutdown_warnings(self._directory, self._host.tree.config)
                     self._display.show_stopping(saves=self._host.tree.config.saves_on_shutdown, notes=notes)
-                self._problems = await self._host.tree.stop()
+                self._problems = await self._host.tree.stop(self._keeps_store)
             self._stopped.set()
             self._directory.control_socket.unlink(missing_ok=True)
             if self.replacement is None:
@@ -146,6 +152,18 @@ class SupervisorRun:
         if self._is_interrupted:
             raise KeyboardInterrupt
         return self._problems
+
+    def _keeps_store(self, plan: NodePlan) -> bool:
+        """Return whether the stop waits for a store that cannot save, and report that once. Blocks."""
+        if self._unsaved_stores is None:
+            return False
+        if plan not in self._unsaved_stores:
+            self._unsaved_stores.add(plan)
+            problem = save_failure_message(self._directory, plan)
+            text = f"{problem}; it keeps running until it has saved, or until a second signal"
+            log.error("%s", text)
+            self._display.show_unless_detached(text)
+        return True
 
     async def _sync_settings(self) -> None:
         await self._host.may_sync_settings.wait()
@@ -165,6 +183,7 @@ class SupervisorRun:
             problem = await self._host.startup.wait()
             await self._host.startup.wait_for_proxy()
             if self._host.tree.is_serving or problem or self._host.startup.awaited_hosts:
+                await self._host.upgrader.attempt()
                 self._host.is_serving = True
                 await self._announce_startup(problem)
         except StartError as exc:

@@ -10,6 +10,7 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport
 from pycluster.supervisor.runner.committer import Committer
 from pycluster.supervisor.runner.described_host import DescribedHost
 from pycluster.supervisor.runner.membership import Membership
+from pycluster.supervisor.runner.persistence_upgrader import PersistenceUpgrader
 from pycluster.supervisor.runner.plan_handler import PlanHandler
 from pycluster.supervisor.runner.port_changes import PortChanges
 from pycluster.supervisor.runner.process_tree import ProcessTree
@@ -40,6 +41,7 @@ class Services:
         self.port_changes = PortChanges(tree, sync)
         self.backups = BackupScheduler(directory.path, lambda: tree.config.cluster_id)
         reconfiguration = Reconfiguration(tree, self.membership, self.restarter, sync, self.record)
+        self.upgrader = PersistenceUpgrader(tree, reconfiguration, self.record)
         host = DescribedHost(tree, self.membership, self.backups, reconfiguration)
         self.committer = Committer(tree, sync, host, self.record, plan.stated)
         self.plans = PlanHandler(tree, self.committer, self.record, reconfiguration, self.backups)

@@ -10,13 +10,14 @@ from pycluster.client.address import UNKNOWN_HOST
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Operation, Part, Request, Topology
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, from_bitset, to_bitset
+from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import keys_by_database, parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.runtime.setting_scopes import BACKED_UP_SETTINGS
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.memory import POLICY_SETTING, PROTECT_SETTING
-from pycluster.supervisor.configuration.settings import SAVE_POINTS_DEFAULT, setting_default
+from pycluster.supervisor.configuration.settings import setting_default
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError

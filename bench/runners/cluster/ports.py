@@ -28,6 +28,7 @@ from pycluster.bench.runners.idle import IDLE_SETTLE_S, idle_cost
 from pycluster.bench.runners.laps import Lap, alternate, connect_load
 from pycluster.bench.runners.setup import Measurements, Setup
 from pycluster.bench.servers import (
+    STORE_PERSISTENCE_OPTIONS,
     Server,
     ServerKind,
     info,
@@ -92,7 +93,7 @@ class Deployment:
 def running_deployment(
     kind: ServerKind, *, with_plain_port: bool = False, core: int | None = None
 ) -> contextlib.AbstractContextManager[Deployment]:
-    """Run the README's cluster with default settings, or a peer with one replica.
+    """Run the README's cluster with default settings, or a peer with one replica and the same AOF.
 
     A plain port adds two nodes to the cluster, which would distort its memory and its idle cost.
     All processes are pinned to ``core``, unless it is None.
@@ -281,10 +282,10 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) 
 
 @contextlib.contextmanager
 def _running_peer(kind: ServerKind, core: int | None) -> Iterator[Deployment]:
-    options = (*NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
+    options = (*STORE_PERSISTENCE_OPTIONS, *NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
     with (
         running_server(kind, core=core, options=options) as primary,
-        running_server(kind, core=core) as replica,
+        running_server(kind, core=core, options=STORE_PERSISTENCE_OPTIONS) as replica,
     ):
         start_replication(replica.port, primary.port)
         yield Deployment(

@@ -10,6 +10,7 @@ from pycluster.bench.runners.cluster.ports import SHARDED_NODES
 from pycluster.bench.runners.django.site import CLUSTER_BACKEND, REDIS_BACKEND, running_pylibmc_cache
 from pycluster.bench.runners.durability import NO_SYNC_DELAY_OPTIONS, start_replication
 from pycluster.bench.servers import (
+    NO_PERSISTENCE_OPTIONS,
     ServerKind,
     info,
     is_serving_slots,
@@ -67,6 +68,8 @@ def _running_cluster(directory: Path) -> Iterator[int]:
     ports = range(base, base + SHARDED_NODES)
     argv = [*pycluster_command(), "up", "--dir", str(directory), "--port", str(base), "--replicas", "1"]
     argv += ["--nodes", str(SHARDED_NODES), "--tls", "--tls-cluster", "no", "--user", _USER, *_ACL_RULES]
+    # The peers have no persistence either.
+    argv += NO_PERSISTENCE_OPTIONS
 
     def is_ready() -> bool:
         links = (info(port, "replication").get("master_link_status") for port in ports)

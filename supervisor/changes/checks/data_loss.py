@@ -2,7 +2,8 @@
 
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 
 import attrs
 
@@ -14,13 +15,20 @@ from pycluster.supervisor.confirmation import Impact
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import eviction_policy, maxmemory_bytes, shard_settings
+from pycluster.supervisor.directory.node_settings import (
+    effective_settings,
+    eviction_policy,
+    maxmemory_bytes,
+    shard_settings,
+)
 from pycluster.supervisor.monitoring.connections.probe import execute, map_concurrently
 from pycluster.supervisor.monitoring.report.limits import describe_limit, describe_ports
 from pycluster.supervisor.monitoring.sample import NodeState, local_nodes, locate_node
 from pycluster.supervisor.wording import format_mib, join_truncated, pluralize
 
 _RDB_HEADER_BYTES = 512
+_NEGLIGIBLE_LOG_BYTES = 1 << 20
+"""A clean stop leaves at most this much of an AOF outside its base."""
 # The `used-mem` field of an RDB header: an integer of 1, 2 or 4 bytes, or a length and decimal digits.
 _RDB_USED_MEM_PATTERN = re.compile(
     rb"\xfa\x08used-mem(?:\xc0(.)|\xc1(..)|\xc2(....)|[\x01-\x14]([0-9]+))", re.DOTALL
@@ -246,14 +254,26 @@ def _query_memory(node: NodeState[None]) -> _MemoryUsage | None:
     return None if info.get("loading") == "1" else usage
 
 
+def _latest_snapshot(folder: Path, settings: Mapping[str, str]) -> Path | None:
+    """Return the snapshot or AOF base that a node will load; None if its log is long. Raises `OSError`."""
+    dump = folder / settings.get("dbfilename", "dump.rdb")
+    if settings.get("appendonly") != "yes":
+        files = [*folder.glob("*.rdb"), *([dump] if dump.exists() else [])]
+        return max(files, key=lambda each: each.stat().st_mtime_ns, default=dump)
+    aof = folder / settings.get("appenddirname", "appendonlydir")
+    if sum(each.stat().st_size for each in aof.glob("*.aof")) > _NEGLIGIBLE_LOG_BYTES:
+        return None
+    return max(aof.glob("*.base.rdb"), key=lambda each: each.stat().st_mtime_ns, default=dump)
+
+
 def _memory_from_snapshot(
     directory: ClusterDirectory, config: ClusterConfig, plan: NodePlan
 ) -> _MemoryUsage | None:
     """Estimate a stopped node's memory use from the header of the snapshot that it will load."""
-    if config.settings.get("appendonly") == "yes":
-        return None
-    snapshot = directory.node_directory(plan) / config.settings.get("dbfilename", "dump.rdb")
     try:
+        snapshot = _latest_snapshot(directory.node_directory(plan), effective_settings(config, plan))
+        if snapshot is None:
+            return None
         with snapshot.open("rb") as file:
             found = _RDB_USED_MEM_PATTERN.search(file.read(_RDB_HEADER_BYTES))
     except FileNotFoundError:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
+from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
 from pycluster.node.proxy.spec import effective_timeout_ms
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
@@ -28,7 +29,10 @@ def describe_weaker_guarantees(before: ClusterConfig, after: ClusterConfig) -> l
 def _durability_risks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:
     had_aof, has_aof = (each.get("appendonly", "").lower() == "yes" for each in (old, new))
     old_fsync, fsync = (each.get("appendfsync", "everysec").lower() for each in (old, new))
-    if (had_aof or old.get("save")) and not (has_aof or new.get("save")):
+    had_files = had_aof or old.get("save")
+    if new.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE:
+        yield from ["a cache saves only when it stops, so a crash loses all keys"] if had_files else ()
+    elif (had_files or PERSISTENCE_DEFAULT_SETTING in old) and not (has_aof or new.get("save")):
         yield "without snapshots or an AOF, `down` or a reboot loses all keys"
     elif had_aof and not has_aof:
         yield "without the AOF, a crash loses the writes since the last snapshot"

@@ -8,6 +8,7 @@ presumably intended. The exception is `value-compression`: a replica needs it to
 from collections.abc import Iterable, Mapping
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.node.settings.layers import Source
 from pycluster.runtime.redis_conf import split_args
 from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, UNIFORM_SETTINGS
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, USERS, each_line
@@ -106,6 +107,9 @@ def _parse_users(lines: str) -> Iterable[list[str]]:
 def _cluster_wide_names(config: ClusterConfig, seen: Observation, given: Mapping[str, str]) -> set[str]:
     """Return the names of the changed settings that should be applied cluster-wide."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
+    if "save" in given and config.resolved.source("save") is Source.DEFAULT:
+        # Even Redis's own save points replace the default persistence.
+        changed.add("save")
     common = changed & config.common.keys()
     if COMPRESSION_SETTING in changed and (
         seen.has_other_hosts or entries_for_settings(config.common, [COMPRESSION_SETTING])

@@ -6,6 +6,7 @@ An option is named by its flag without dashes, by `port N`, or by `port N OPTION
 import shlex
 from collections.abc import Collection
 
+from pycluster.cluster.shard_kind import is_cache
 from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
 from pycluster.runtime.user_lines import USERS
@@ -161,6 +162,7 @@ def _default_of(name: str, config: ClusterConfig, omitted: Collection[str]) -> s
     defaults = snapshot_defaults({})
     if "cache" not in omitted and (config.cache or received_facts(config).get(CACHE_POLICY)):
         defaults[POLICY_SETTING] = CACHE_POLICY_DEFAULT
+    defaults["appendonly"] = "no" if is_cache({**defaults, **config.settings}) else "yes"
     if any(not each.plain_port for each in config.open_ports):
         defaults[CLUSTER_DATABASES] = str(DATABASES_DEFAULT)
     if config.makes_certificates:

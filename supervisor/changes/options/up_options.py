@@ -23,10 +23,12 @@ from pycluster.supervisor.changes.options.placement_options import (
 )
 from pycluster.supervisor.changes.options.port_requests import apply_ports
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK
 from pycluster.supervisor.configuration.ports import Port, PortKind
 from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.configuration.topology import settings_by_port
+from pycluster.supervisor.directory.node_settings import with_recorded_stores
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT, format_command
 
@@ -130,6 +132,9 @@ class UpOptions:
         config = self._with_default_databases(attrs.evolve(config, replicas=replicas))
         config = self.with_ports(self._with_memory_settings(config), supplies, is_placed=awaits_hosts)
         config = self.hosts.applied_to(config, supplies)
+        config = with_recorded_stores(
+            attrs.evolve(config, defaulted=(*config.defaulted, SHARD_DEFAULTS_MARK))
+        )
         return with_http_ports(config, self.metrics_port, self.console)
 
     def config_for_join(self, joiner: JoiningHost, supplies: Supplies) -> ClusterConfig:

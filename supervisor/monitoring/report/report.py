@@ -88,6 +88,7 @@ class NodeReport:
         used_bytes: The memory that counts towards `maxmemory_bytes`, plus the allowance of compression.
         maxmemory_bytes: The memory limit in effect, which is the smallest in the shard; 0 for none.
         smallest_node: The address of the node that sets this limit; empty if the shard's limits are equal.
+        crash_loss: The kind of the node's shard, and what the node's files would lack after a crash.
         compressed_raw_bytes: The original size of the compressed values.
         compressed_stored_bytes: Their size in memory.
     """
@@ -130,6 +131,7 @@ class NodeReport:
     maxmemory_bytes: int = 0
     smallest_node: str = ""
     maxmemory_policy: str = ""
+    crash_loss: str = ""
     compressed_raw_bytes: int = 0
     compressed_stored_bytes: int = 0
 

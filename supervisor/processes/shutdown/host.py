@@ -28,6 +28,7 @@ from pycluster.supervisor.processes.process import (
     stop_all,
 )
 from pycluster.supervisor.processes.shutdown.nodes import (
+    describe_unsaved_stores,
     enable_save_on_sigterm,
     stop_nodes,
     unsaved_data_message,
@@ -57,6 +58,21 @@ def stop_deleted_cluster(directory: ClusterDirectory) -> None:
     raise SupervisorError(
         f"stopped without saving data: the files in {directory.path} were deleted while the cluster was "
         "running"
+    )
+
+
+def check_stores_can_save(directory: ClusterDirectory, config: ClusterConfig) -> None:
+    """Raise `SupervisorError` if stopping now would lose data that a store could not write. Blocks."""
+    if not (problems := describe_unsaved_stores(directory, config)):
+        return
+    if supervisor := adoption.running_supervisor(directory):
+        discard = f"send SIGTERM twice to the supervisor (pid {supervisor.pid})"
+    else:
+        pids = (str(each.identity.pid) for each in adoption.running_nodes(directory, config).values())
+        discard = f"send SIGTERM twice to the nodes (pid {' '.join(pids)})"
+    raise SupervisorError(
+        f"not stopping, because {join_truncated(problems)}. Free disk space or repair the disk, and run "
+        f"`down` again. To stop anyway and lose the unsaved writes, {discard}"
     )
 
 

@@ -32,6 +32,7 @@ from pycluster.supervisor.processes.process import (
     wait_for_exit,
 )
 from pycluster.supervisor.processes.shutdown.stop_deadline import StopDeadline
+from pycluster.supervisor.processes.shutdown.unsaved_stores import has_store_default, is_unsaved_store
 
 SIGTERM_SETTING = "shutdown-on-sigterm"
 # Enough for a switchover and the wait for replicas. A node that takes longer may be waiting for its disk.
@@ -46,6 +47,7 @@ def stop_nodes(
     *,
     on_progress: Callable[[], None] = lambda: None,
     is_forced: Callable[[], bool] = lambda: False,
+    keeps_store: Callable[[NodePlan], bool] = lambda _plan: False,
 ) -> list[str]:
     """Send SIGTERM to nodes, wait for them to exit, and kill those that hang. Blocks.
 
@@ -57,6 +59,8 @@ def stop_nodes(
         nodes: The processes by node id.
         on_progress: Called every second while waiting.
         is_forced: Returns whether the user has given up the unsaved data, so that no disk is waited for.
+        keeps_store: Called every second for a store that cannot save. While it returns True, that node keeps
+            running instead, and exits once it has saved.
 
     Returns:
         A message for each node that was killed.
@@ -66,7 +70,7 @@ def stop_nodes(
     started_ms = clock.monotonic_ms()
     deadlines = {plan: StopDeadline(started_ms) for plan in waiting}
     meters = {plan: StarvationMeter(identity, now_ms=started_ms) for plan, identity in waiting.items()}
-    killed, retried = [], set()
+    killed, retried, kept = [], set(), set()
     while waiting:
         remaining = wait_for_exit(waiting.values(), timeout_ms=PROGRESS_INTERVAL_MS)
         waiting = {plan: identity for plan, identity in waiting.items() if identity in remaining}
@@ -78,12 +82,16 @@ def stop_nodes(
                 continue
             is_saving = reply is not None and reply.is_saving
             awaits_replicas = reply is not None and reply.awaits_replicas
-            if reply and reply.problems.disk and not (is_saving or awaits_replicas or plan in retried):
+            is_kept = is_unsaved_store(config, plan, reply) and not is_forced() and keeps_store(plan)
+            has_failed = reply is not None and (reply.problems.disk or plan in kept)
+            if is_kept:
+                kept.add(plan)
+            elif has_failed and not (is_saving or awaits_replicas or plan in retried):
                 retried.add(plan)
                 _force_shutdown(Target.for_local_node(config, plan), identity)
             needs_disk = not is_forced() and (is_saving or identity.has_thread_in_disk_wait())
             if deadlines[plan].is_expired(
-                is_busy=needs_disk or awaits_replicas,
+                is_busy=needs_disk or awaits_replicas or is_kept,
                 is_responsive=reply is not None,
                 starved_ms=0 if is_forced() else meters[plan].measure(now_ms=now_ms),
                 now_ms=now_ms,
@@ -91,6 +99,20 @@ def stop_nodes(
                 killed.append(f"{plan.name} did not exit in time and was killed")
                 kill_all([waiting.pop(plan)])
     return killed
+
+
+def describe_unsaved_stores(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return a message for each running store that cannot save, and so must not stop. Blocks."""
+    alive = adoption.running_nodes(directory, config)
+    plans = [
+        plan for plan in config.active_nodes if plan.node_id in alive and has_store_default(config, plan)
+    ]
+    replies = zip(plans, probe_nodes(config, plans), strict=True)
+    return [
+        save_failure_message(directory, plan)
+        for plan, each in replies
+        if is_unsaved_store(config, plan, each)
+    ]
 
 
 def enable_save_on_sigterm(directory: ClusterDirectory, config: ClusterConfig) -> None:

@@ -135,7 +135,7 @@ def test_invalid_cache_size_is_rejected_with_example(text: str) -> None:
         ("6380,eviction-protect=a:*,b:*", "6380: eviction-protect 'a:*,b:*': separate patterns with spaces"),
         ("6380,policy=allkeys-lru", "policy cannot be set per port; did you mean maxmemory-policy?"),
         ("6380,maxmemry=1gb", "maxmemry cannot be set per port; did you mean maxmemory?"),
-        ("6380,appendonly=yes", "appendonly cannot be set per port"),
+        ("6380,hz=20", "hz cannot be set per port"),
     ],
 )
 def test_invalid_plain_port_setting_is_named(text: str, problem: str) -> None:

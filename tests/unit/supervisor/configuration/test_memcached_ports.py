@@ -58,7 +58,7 @@ def test_port_has_dedicated_cache_or_maps_to_plain_port_database() -> None:
             "maxmemory 64 is too small, as a node needs at least 16mb; add a unit, such as 64mb",
         ),
         ("11211,maxmemory=1mb", "11211: maxmemory 1mb is too small, as a node needs at least 16mb"),
-        ("11211,appendonly=yes", "11211: appendonly cannot be set per port"),
+        ("11211,hz=20", "11211: hz cannot be set per port"),
         ("11211=6379,maxmemory=1gb", "such as --redis-port 6379,maxmemory=..."),
         ("0 11211", "cannot be combined with other values"),
         ("11211=6379 11211=6380", "more than once with different targets"),

@@ -93,7 +93,7 @@ def test_conversion_keeps_the_nodes_and_starts_no_eviction(
         ("redis:6390=6381", "expected PORT"),
         ("redis:6390=0,timeout=1", "expected PORT"),
         ("redis:6390,timeout=0", "timeout must be between"),
-        ("redis:6390,appendonly=yes", "appendonly cannot be set per port"),
+        ("redis:6390,hz=20", "hz cannot be set per port"),
         ("cache:6390,maxmemory=1gb", "unknown option maxmemory; the only option is timeout"),
         ("redis:6379 redis:6379=0", "6379 cannot be both opened and closed"),
         ("redis:6390 cache:6390", "port 6390 was given to both --redis-port and --cache-port"),

@@ -1,0 +1,195 @@
+"""The persistence of stores and caches if the user has set neither `save` nor `appendonly`."""
+
+import os
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import attrs
+import pytest
+import redis
+from support.command_line import CommandLine
+from support.ports import free_port
+from support.waiting import wait_until
+
+from pycluster.chaos.disks import fill_disk, mounted_tmpfs
+from pycluster.chaos.signals import stop_processes
+from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
+from pycluster.supervisor.directory import adoption
+
+STORE, CACHE = ("store", "", "yes"), ("cache", "", "no")
+SNAPSHOTS = ("none", SAVE_POINTS_DEFAULT, "no")
+DISK_BYTES = 32 << 20
+
+
+@pytest.fixture
+def ballast(command_line: CommandLine) -> Iterator[Path]:
+    """The path of a file that can fill the small disk of the cluster."""
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(mounted_tmpfs(command_line.path, DISK_BYTES))
+        except OSError as exc:
+            pytest.skip(f"cannot mount a tmpfs: {exc}")
+        path = command_line.path / "ballast"
+        yield path
+        path.unlink(missing_ok=True)
+        command_line.run("down")
+
+
+def _persistence(port: int) -> tuple[str, ...]:
+    names = ("persistence-default", "save", "appendonly")
+    with redis.Redis(port=port, decode_responses=True) as node:
+        values = node.config_get(*names)
+    return tuple(values[name] for name in names)
+
+
+def _crash(command_line: CommandLine) -> None:
+    helpers = adoption.running_helpers(command_line.directory)
+    nodes = adoption.running_nodes(command_line.directory, command_line.config).values()
+    processes = (command_line.bus, *helpers, *(node.identity for node in nodes))
+    command_line.kill_supervisor()
+    assert stop_processes(*processes, timeout_ms=60_000)
+
+
+def _stop_as_release_0_9(command_line: CommandLine) -> None:
+    """Leave the files of a cluster that has had snapshots by default."""
+    command_line.succeed("down")
+    defaulted = ("save", "stop-writes-on-bgsave-error")
+    settings = {**command_line.config.given, "stop-writes-on-bgsave-error": "no"}
+    command_line.directory.write_config(
+        attrs.evolve(command_line.config, settings=settings, defaulted=defaulted)
+    )
+
+
+def test_queue_keeps_its_jobs_in_a_crash_next_to_a_cache(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    broker = redis.Redis(port=(redis_port := free_port()))
+    port = up("--cache", "128mb", "--redis-port", str(redis_port), nodes=1)
+    assert (_persistence(port), _persistence(redis_port)) == (CACHE, STORE)
+    broker.rpush("jobs", "a", "b")
+    assert broker.waitaof(1, 0, 0) == [1, 0]
+    _crash(command_line)
+    for output in (command_line.succeed("up", "--detach"), command_line.succeed("status")):
+        assert f"port {port}: cache; a crash of all nodes loses all keys" in output
+        assert f"port {redis_port}: store; a crash of all nodes loses at most the last 2 s" in output
+    assert broker.lrange("jobs", 0, -1) == [b"a", b"b"]
+
+
+def test_shard_gains_an_aof_as_a_store_and_keeps_it_until_it_is_turned_off(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--maxmemory-policy", "allkeys-lru", nodes=1)
+    command_line.succeed("config", "set", "eviction-protect", "jobs:*")
+    assert _persistence(port) == STORE
+    command_line.succeed("config", "unset", "eviction-protect")
+    assert _persistence(port) == STORE
+    command_line.succeed("config", "set", "appendonly", "no")
+    assert _persistence(port) == SNAPSHOTS
+    command_line.succeed("config", "unset", "appendonly")
+    assert _persistence(port) == CACHE
+
+
+@pytest.mark.extended
+def test_settings_at_a_node_port_apply_and_survive_config_rewrite(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    node = redis.Redis(port=(port := up("--cache", "64mb", nodes=1)))
+    node.config_set("maxmemory-policy", "noeviction")
+    wait_until(lambda: _persistence(port) == STORE, "the default of a store")
+    node.config_rewrite()
+    command_line.succeed("restart", str(port))
+    assert _persistence(port) == STORE
+    node.config_set("appendonly", "no")
+    node.config_rewrite()
+    command_line.succeed("restart", str(port))
+    assert _persistence(port) == SNAPSHOTS
+    # A change of the default does not replace the node's own choice.
+    command_line.succeed("config", "set", "eviction-protect", "jobs:*")
+    assert _persistence(port) == SNAPSHOTS
+
+
+@pytest.mark.extended
+def test_port_has_its_own_aof_settings(up: Callable[..., int], command_line: CommandLine) -> None:
+    port = up("--redis-port", f"{(redis_port := free_port())},appendfsync=always", nodes=1)
+    assert redis.Redis(port=redis_port).config_get("appendfsync") == {"appendfsync": "always"}
+    command_line.succeed("up", "--redis-port", f"{redis_port},appendonly=no")
+    assert (_persistence(port), _persistence(redis_port)) == (STORE, SNAPSHOTS)
+    command_line.succeed("up", "--redis-port", f"{redis_port},appendonly=")
+    assert _persistence(redis_port) == STORE
+    redis.Redis(port=redis_port).config_set("save", "")
+    assert (_persistence(port), _persistence(redis_port)) == (STORE, ("none", "", "no"))
+
+
+def test_upgraded_store_gets_an_aof_once_the_disk_has_space(
+    ballast: Path, up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--save", SAVE_POINTS_DEFAULT, nodes=1)
+    redis.Redis(port=port).set("job", "1")
+    _stop_as_release_0_9(command_line)
+    fill_disk(ballast)
+    os.truncate(ballast, ballast.stat().st_size - (2 << 20))
+    assert "loses the writes since the last snapshot" in command_line.succeed("up", "--detach")
+    assert "the append-only file needs 4" in command_line.succeed("status")
+    assert _persistence(port) == SNAPSHOTS
+    command_line.succeed("down")
+    ballast.unlink()
+    command_line.succeed("up", "--detach")
+    assert _persistence(port) == ("store", SAVE_POINTS_DEFAULT, "yes")
+    assert redis.Redis(port=port).get("job") == b"1"
+
+
+@pytest.mark.extended
+def test_upgraded_cache_loads_its_snapshot_and_takes_no_more(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--save", SAVE_POINTS_DEFAULT, "--cache", "64mb", nodes=1)
+    redis.Redis(port=port).set("page", "1")
+    _stop_as_release_0_9(command_line)
+    command_line.succeed("up", "--detach")
+    assert (_persistence(port), redis.Redis(port=port).get("page")) == (CACHE, b"1")
+
+
+def _store_that_cannot_save(ballast: Path, up: Callable[..., int]) -> redis.Redis:
+    node = redis.Redis(port=up(nodes=1))
+    fill_disk(ballast)
+    node.set("job", bytes(1 << 16))
+    wait_until(lambda: node.info("persistence")["aof_last_write_status"] == "err", "a failed write")
+    return node
+
+
+def test_down_leaves_a_store_running_until_it_can_save(
+    ballast: Path, up: Callable[..., int], command_line: CommandLine
+) -> None:
+    node = _store_that_cannot_save(ballast, up)
+    refused = command_line.run("down")
+    assert (refused.returncode, "could not save its data: no space left" in refused.stderr) == (1, True)
+    assert node.strlen("job") == 1 << 16
+    ballast.unlink()
+    wait_until(lambda: command_line.run("down").returncode == 0, "a stop")
+    command_line.succeed("up", "--detach")
+    assert node.strlen("job") == 1 << 16
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("frees_space", [True, False])
+def test_signalled_supervisor_waits_for_space_or_for_a_second_signal(
+    ballast: Path, up: Callable[..., int], command_line: CommandLine, frees_space: bool
+) -> None:
+    node = _store_that_cannot_save(ballast, up)
+    supervisor, bus, process = command_line.supervisor, command_line.bus, command_line.node_process(0)
+    probes = node.info("commandstats")["cmdstat_cluster|nodes"]["calls"]
+    supervisor.send_signal(signal.SIGTERM)
+    wait_until(lambda: not bus.is_alive(), "the exit of the bus")
+    wait_until(
+        lambda: node.info("commandstats")["cmdstat_cluster|nodes"]["calls"] > probes + 3, "some probes"
+    )
+    if frees_space:
+        ballast.unlink()
+    else:
+        supervisor.send_signal(signal.SIGTERM)
+    wait_until(lambda: not (supervisor.is_alive() or process.is_alive()), "the stop")
+    if frees_space:
+        command_line.succeed("up", "--detach")
+        assert node.strlen("job") == 1 << 16
