@@ -166,6 +166,12 @@ def is_aof_newer(engine: Engine, snapshot: Path) -> bool:
     return aof is not None and dump is not None and aof.is_newer_than(dump)
 
 
+def is_snapshot_newer(snapshot: Path, other: Path) -> bool:
+    """Return whether both snapshots exist, and the first has the newer data. Raises `OSError`."""
+    first, second = _inspect_rdb(snapshot), _inspect_rdb(other)
+    return first is not None and second is not None and first.is_newer_than(second)
+
+
 def _inspect_rdb(path: Path) -> StoredData | None:
     if not path.is_file():
         return None

@@ -5,7 +5,6 @@ The next incarnation deletes such a file once it has rejoined the shard.
 """
 
 import logging
-import os
 from pathlib import Path
 from typing import Protocol
 
@@ -13,6 +12,7 @@ import trio
 
 from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
+from pycluster.node.process.loading import is_snapshot_newer
 from pycluster.node.process.turns import TurnNotifier
 
 log = logging.getLogger(__name__)
@@ -45,8 +45,7 @@ class RestartFile:
         """Remove the file once the node is a primary or a synced replica, and its regular files have the
         data.
         """
-        # A reused file replaces the regular one, so the newer file comes last.
-        if not (paths := sorted(filter(Path.exists, self._paths), key=os.path.getmtime)):
+        if not (paths := [*filter(Path.exists, self._paths)]):
             return
         # Until then, the next start needs the file, even after a crash.
         await wait_until_primary_or_synced(self._engine, self._shard_state)
@@ -63,7 +62,7 @@ class RestartFile:
 def _remove(path: Path, new_name: str | None) -> None:
     # A thread could delete or replace a newer snapshot, so these calls block the event loop.
     try:
-        if new_name is None:
+        if new_name is None or is_snapshot_newer(path.with_name(new_name), path):
             path.unlink()
         else:
             path.replace(path.with_name(new_name))

@@ -41,6 +41,7 @@ DESIGN_RULES = {
     "a short fault is a delay": "hosts/test_blackouts.py",
     "slow is not dead": "cluster/client/test_overload.py",
     "what we accept, we can give back": "cluster/test_backup.py",
+    "no start destroys the only copy": "cluster/test_damaged_files.py",
 }
 """The end-to-end tests of each design rule. The first tier lists those of the README's highlights."""
 

@@ -1,7 +1,7 @@
 """Reads and checks the files in a cluster directory."""
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import attrs
@@ -25,7 +25,7 @@ from pycluster.supervisor.directory.bus_state import state_file_problem
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.hints import down_warning, program_name
 from pycluster.supervisor.monitoring.host import HostState
-from pycluster.supervisor.wording import join_truncated
+from pycluster.supervisor.wording import join_truncated, join_with_and
 
 
 @attrs.frozen(kw_only=True)
@@ -82,28 +82,40 @@ def check_damaged_files(directory: ClusterDirectory, cluster: CheckContext) -> I
     for plan, reply in cluster.local_replies:
         if reply.link in ("up", "sync") or reply.is_loading:
             continue
-        for path in sorted(directory.node_directory(plan).glob(f"*{DAMAGED_SUFFIX}")):
-            logs = cluster.format_cmd(f"logs {plan.name}")
-            problem = f"cannot load its damaged {path.stem}, and has no primary to copy: see `{logs}`"
-            remedy = _repair_remedy(path, cluster.format_cmd(f"restart {plan.name}"))
+        if paths := sorted(directory.node_directory(plan).glob(f"*{DAMAGED_SUFFIX}")):
+            names, logs = (
+                join_with_and([each.stem for each in paths]),
+                cluster.format_cmd(f"logs {plan.name}"),
+            )
+            problem = f"cannot load its damaged {names}, and has no primary to copy: see `{logs}`"
+            remedy = _repair_remedy(paths, cluster.format_cmd(f"restart {plan.name}"))
             yield Finding("damaged-file", plan.name, problem, remedy, explains=(plan.node_id,))
 
 
-def _repair_remedy(path: Path, restart: str) -> Remedy:
-    aside = next_set_aside_path(path.with_suffix(""))
-    give_up = f"{shlex.join(('mv', str(path), str(aside)))} && {restart}"
-    if manifest := next((each for each in path.glob("*.manifest") if "temp-" not in each.name), None):
+def _repair_remedy(paths: Sequence[Path], restart: str) -> Remedy:
+    """Return the remedy for all damaged files of a node, each of which prevents its promotion."""
+    moves = {
+        path: shlex.join(("mv", str(path), str(next_set_aside_path(path.with_suffix(""))))) for path in paths
+    }
+    fixes = {
+        path: f"{program_name()} check --fix {shlex.quote(str(manifest))}"
+        for path in paths
+        for manifest in path.glob("*.manifest")
+        if not manifest.name.startswith("temp-")
+    }
+    give_up = " && ".join((*moves.values(), restart))
+    if fixes:
         action = (
-            "unless another node of the shard has an intact copy, cut the file at the damage, which loses "
-            f"the later writes (if it cannot be repaired, `{give_up}` gives up all its data)"
+            "cut the AOF at the damage, which loses the later writes (if it cannot be repaired, "
+            f"`{give_up}` gives up all its data)"
         )
-        fix = f"{program_name()} check --fix {shlex.quote(str(manifest))}"
-        return Remedy(action, f"{fix} && {restart}", needs_supervisor=True)
-    action = (
-        f"unless another node of the shard has an intact copy, replace {path} and run `{restart}`, or give "
-        "up its data"
+    else:
+        action = f"replace {join_with_and([*map(str, paths)])} and run `{restart}`, or give up the data"
+    return Remedy(
+        f"unless another node of the shard has an intact copy, {action}",
+        " && ".join((*(moves | fixes).values(), restart)),
+        needs_supervisor=True,
     )
-    return Remedy(action, give_up, needs_supervisor=True)
 
 
 def _check_node_lists(

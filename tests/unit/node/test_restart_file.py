@@ -8,7 +8,9 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 from unit.node.fake_engine import EngineStandIn
+from unit.node.test_loading import FIRST, SHARD, write_snapshot
 
+from pycluster.node._engine import rdb_position
 from pycluster.node.process.restart_file import RestartFile
 from pycluster.node.process.turns import TurnNotifier
 
@@ -70,3 +72,11 @@ async def test_restart_file_is_kept_until_the_data_is_stored_elsewhere(
         engine.is_aof_base_missing = False
         turns.notify()
     assert "restart.rdb" not in names(tmp_path)
+
+
+async def test_older_shutdown_file_does_not_replace_the_regular_snapshot(tmp_path: Path) -> None:
+    write_snapshot(tmp_path / "shutdown.rdb", (3, FIRST, 8, SHARD))
+    write_snapshot(tmp_path / "dump.rdb", (3, FIRST, 9, SHARD))
+    engine = FakeEngine({"save": "3600 1"}, {"role": "primary"})
+    await RestartFile(tmp_path, engine, FakeShardState(), TurnNotifier()).run()
+    assert (names(tmp_path), rdb_position(tmp_path / "dump.rdb")) == (["dump.rdb"], (3, FIRST, 9, SHARD))
