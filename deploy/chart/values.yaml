@@ -31,12 +31,12 @@ maxmemoryPolicy: noeviction
 # Additional settings in redis.conf syntax. Removing a line does not reset the setting: set it to its default instead.
 extraConfig: ""
 # extraConfig: |
-#   appendonly yes
+#   appendfsync always
 
 persistence:
   # Persistence cannot be disabled, because each pod also stores its identity on its volume.
   enabled: true
-  # At least twice resources.limits.memory, because a save or a full sync writes a second snapshot.
+  # At least three times resources.limits.memory for the append-only file and its rewrite, or twice for a cache.
   size: 8Gi
   # If empty, the default storage class is used.
   storageClass: ""
