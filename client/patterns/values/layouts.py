@@ -178,6 +178,8 @@ def _can_allocate(kind: type) -> bool:
     native = _native_base(kind)
     if native is kind and not issubclass(kind, BaseException):
         return False
+    if hasattr(kind, "n_sequence_fields"):  # a tuple with hidden fields, such as `time.struct_time`
+        return False
     if hasattr(kind, "__del__"):  # a trial instance would be finalized without its attributes
         return native is object or native in _BUILTIN_BASES or issubclass(kind, BaseException)
     if native in _BUILTIN_BASES:

@@ -140,6 +140,8 @@ class StateWriter:
             if may_cache_hash:
                 _check_no_cached_hash(one, slots)
             state = one.__dict__ if has_dict else {}
+            if state is one:
+                raise RefusedTypeError(kind, "is its own `__dict__`")
             if reads_alias and "__orig_class__" in state:
                 raise RefusedTypeError(kind, "reads its type arguments from `__orig_class__`")
             node = self._write_values(state if _is_ordinary(state) else _portable_state(kind, state))

@@ -3,6 +3,7 @@
 import functools
 import json
 import threading
+import time
 import uuid
 from collections import OrderedDict
 from dataclasses import dataclass
@@ -90,6 +91,11 @@ def test_array_round_trips(array: Any) -> None:
     assert load_plain(entry) == array.tolist()
 
 
+class AttributeDict(dict[str, Any]):
+    def __init__(self) -> None:
+        self.__dict__ = self
+
+
 @pytest.mark.parametrize(
     ("hint", "value", "reason"),
     [
@@ -99,6 +105,8 @@ def test_array_round_trips(array: Any) -> None:
         (Box, FinalizedBox(1), "has a finalizer, so an annotation must name"),
         (Memoizing, {Memoizing("a")}, "has memoized its hash"),
         (Reflective, Reflective[int](), "reads its type arguments"),
+        (time.struct_time, time.gmtime(0), "has state outside its attributes"),
+        (AttributeDict, AttributeDict(), "is its own `__dict__`"),
         (Any, WITH_ATTRIBUTE, "has the additional attribute unit"),
         (Any, np.array([None]), "holds objects"),
     ],
