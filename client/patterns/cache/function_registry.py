@@ -15,13 +15,13 @@ log = logging.getLogger(__name__)
 
 @attrs.frozen
 class _Fingerprint:
-    """The properties that distinguish functions of the same name. Captured objects are compared by
-    identity.
+    """The properties that distinguish functions of the same name. Captured objects that are not part
+    of the name are compared by the marks, because their calls would replace each other's results.
     """
 
     source: tuple[str, int] | None
     module_identity: tuple[Any, Any]
-    captured: dict[str, int]
+    captured: dict[str, str]
     inner: Any
     wrappers: tuple[str, ...]
 
@@ -56,7 +56,7 @@ class FunctionRegistry:
 
     def add(self, name: FunctionName) -> None:
         """Register a function. Raises UsageError if its keys would collide with another function's."""
-        captured = {variable: id(value) for variable, value in name.captured.items()}
+        captured = dict.fromkeys(name.captured, name.marks)
         fingerprint = _Fingerprint(name.source, name.module_identity, captured, name.inner, name.wrappers)
         if differing := self._fingerprints.get(name.text, fingerprint).describe_difference(fingerprint):
             raise UsageError(

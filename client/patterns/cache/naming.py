@@ -1,6 +1,8 @@
 """Names a cached function in its default keys."""
 
+import _thread
 import annotationlib
+import contextlib
 import dataclasses
 import dis
 import functools
@@ -8,6 +10,7 @@ import hashlib
 import inspect
 import itertools
 import logging
+import threading
 import types
 from collections.abc import Callable, Collection, Mapping
 from pathlib import PurePath
@@ -30,7 +33,14 @@ UNASSIGNED: Final = object()
 """Stands for the value of a captured variable that has none."""
 TRANSPARENT_PACKAGES: Final = ("backoff", "opentelemetry", "tenacity")
 """The packages whose decorators pass arguments and results on unchanged."""
-_LOGGING_PACKAGES: Final = ("loguru", "structlog")
+_DECORATOR_PACKAGES: Final = (*TRANSPARENT_PACKAGES, "pydantic", "stamina")
+"""The packages whose decorators capture only their own settings."""
+_INERT_TYPES: Final = (
+    *(logging.Logger, logging.LoggerAdapter, inspect.Signature),
+    *(_thread.LockType, _thread.RLock, threading.Semaphore),
+)
+"""The types whose instances cannot affect a result."""
+_TELEMETRY_PACKAGES: Final = ("loguru", "prometheus_client", "structlog")
 
 
 @attrs.define
@@ -109,6 +119,8 @@ class FunctionName:
             else:
                 name.inner, name.wrappers = _unwrap_function(function)
                 defined = name.inner
+                for wrapper in _later_wrappers(function):
+                    name._mark_wrapper(wrapper)
                 if defined is not function and not inspect.isfunction(defined):
                     below = cls.of(defined, ignore, name._enclosing)
                     name._merge(below)
@@ -179,21 +191,38 @@ class FunctionName:
             self.text += _code_digest(code)
         assigned = {one.argval for one in dis.get_instructions(code) if one.opname == "STORE_DEREF"}
         for variable, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-            value, known = contents_of(cell), len(self.keyless)
+            value, known = contents_of(cell), ([*self.keyless], [*self.unrepresentable], {**self.captured})
             self._add(variable, [] if value is UNASSIGNED else value, is_captured=True)
             if _is_decorator_setting(function, value):
-                while len(self.keyless) > known:
-                    self.captured.pop(self.keyless.pop(), None)
+                self.keyless, self.unrepresentable, self.captured = known
             if variable in assigned:
                 self.assigned.add(id(cell))
             if variable not in self._ignore:
                 self.cells.append((variable, cell, value))
+        wrapped = vars(function).get("__wrapped__")
+        if package_of(function) == "pydantic":  # `validate_call` holds the function inside an object
+            self.add_marks({"function": wrapped})
+        inherited = getattr(wrapped, "__dict__", {})
+        for attribute, value in vars(function).items():  # as in `wrapper.rate = rate`
+            if not attribute.startswith("__") and attribute not in inherited and has_encoding(value):
+                self._mark(attribute, value)
+
+    def _mark_wrapper(self, wrapper: types.FunctionType) -> None:
+        """Add a wrapper's captured values to the marks only, because the text must stay the same."""
+        wrapped = vars(wrapper)["__wrapped__"]
+        cells = zip(wrapper.__code__.co_freevars, wrapper.__closure__ or (), strict=True)
+        aliases = [variable for variable, cell in cells if contents_of(cell) is wrapped]
+        own = FunctionName("", ignore=(*self._ignore, *aliases), enclosing=self._enclosing)
+        own._add_closure(wrapper)
+        own.marks = "".join(own.text.partition("[")[1:]) + own.marks  # without the digest of a lambda
+        own.keyless += own.unrepresentable
+        self._merge(own)
 
     def _add(self, variable: str, value: Any, *, is_captured: bool = False) -> None:
         """Add a value to the name. Empty collections are skipped, because they may be filled later."""
         if variable in self._ignore:
             self.ignored.add(variable)
-        elif (isinstance(value, (list, dict, set)) and not value) or _is_logger(value):
+        elif (isinstance(value, (list, dict, set)) and not value) or _is_inert(value):
             return
         elif (encoding := self._encode(variable, value)) is not None:
             self.text += f"[{variable}={encoding[0]}]"
@@ -206,6 +235,13 @@ class FunctionName:
 
     def _mark(self, variable: str, value: Any) -> None:
         """Add a value to the marks only, because the name must stay the same in all releases."""
+        if isinstance(value, contextlib._GeneratorContextManagerBase):  # used as a decorator
+            parts = {part: vars(value).get(part) for part in ("func", "args", "kwds")}
+            self.add_marks({f"{variable}.{part}": one for part, one in parts.items()})
+            return
+        if type(value) is tuple and value and all(isinstance(one, type) for one in value):  # of exceptions
+            self.add_marks({f"{variable}.{at}": one for at, one in enumerate(value)})
+            return
         try:
             self.marks += f"[{variable}={''.join(encode_argument(value))}]"
         except NoEncodingError:
@@ -279,7 +315,7 @@ def package_of(definition: Any) -> str:
 
 def _is_decorator_setting(function: types.FunctionType, value: Any) -> bool:
     """Return whether a captured value, such as a tracer or a retry policy, belongs to a known decorator."""
-    if package_of(function) in TRANSPARENT_PACKAGES:
+    if package_of(function) in _DECORATOR_PACKAGES:
         return value is not vars(function).get("__wrapped__")
     return package_of(type(value)) in TRANSPARENT_PACKAGES
 
@@ -332,11 +368,8 @@ def _has_name(value: Any) -> bool:
         return False
 
 
-def _is_logger(value: Any) -> bool:
-    return (
-        isinstance(value, (logging.Logger, logging.LoggerAdapter))
-        or package_of(type(value)) in _LOGGING_PACKAGES
-    )
+def _is_inert(value: Any) -> bool:
+    return isinstance(value, _INERT_TYPES) or package_of(type(value)) in _TELEMETRY_PACKAGES
 
 
 def _script_mark(function: types.FunctionType) -> str:
@@ -362,6 +395,22 @@ def _bound_defaults(function: Any) -> dict[str, Any]:
 def _defaults(function: types.FunctionType) -> dict[str, Any]:
     parameters = signature_of(function, follow_wrapped=False).parameters
     return {name: one.default for name, one in parameters.items() if one.default is not one.empty}
+
+
+def _later_wrappers(function: Any) -> list[types.FunctionType]:
+    """Return the wrappers that were put around a module's function after its definition.
+
+    An application factory can create any number of them, each with its own captured values.
+    """
+    chain = [function]
+    while isinstance(chain[-1], types.FunctionType) and hasattr(chain[-1], "__wrapped__"):
+        chain.append(chain[-1].__wrapped__)
+    first, *attributes = function.__qualname__.split(".")
+    defined = getattr(chain[-1], "__globals__", {}).get(first)
+    for attribute in attributes:
+        defined = getattr(defined, attribute, None)
+    later = next((chain[:at] for at, one in enumerate(chain) if one is defined), [])
+    return [one for one in later if type(one) is types.FunctionType]  # wrapt's proxies are objects
 
 
 def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:

@@ -11,7 +11,7 @@ from typing import Any, Final
 from pycluster.client.patterns.cache.arguments import is_same_value
 from pycluster.client.patterns.cache.bytecode import Operation, changes_dict, statements_of
 from pycluster.client.patterns.cache.naming import TRANSPARENT_PACKAGES, contents_of, package_of, signature_of
-from pycluster.client.patterns.cache.wrappers import wrappers_of
+from pycluster.client.patterns.cache.wrappers import caller_of, wrappers_of
 
 _FALLBACKS: Final = ("COPY", "POP_JUMP_IF_NONE", "POP_JUMP_IF_NOT_NONE")
 """These follow ``a`` in ``a or b`` and in ``b if a is None else a``."""
@@ -31,7 +31,9 @@ def supplied_parameters(function: Any) -> set[str]:
         if isinstance(wrapper, functools.partial):
             found.update(wrapper.keywords.keys() - bound)
             continue
-        if type(wrapper) is types.FunctionType:
+        if caller := caller_of(wrapper):
+            wrapper, own = caller, list(signature_of(caller).parameters.values())[1:]
+        elif type(wrapper) is types.FunctionType:
             own = list(signature_of(wrapper, follow_wrapped=False).parameters.values())
         elif inspect.isfunction(advice := getattr(wrapper, "_self_wrapper", None)):  # wrapt
             wrapper, own = advice, []
@@ -80,7 +82,11 @@ class _WrapperCode:
         calls = list(filter(self._is_call, self._statements))
         dicts = {name for name, one in self._own.items() if one.kind is one.VAR_KEYWORD}
         dicts.add("arguments")  # the attribute of `inspect.BoundArguments`
-        optional = {name for name, one in self._own.items() if one.default is not one.empty}
+        optional = {
+            one.name
+            for one in (*self._own.values(), *self._inner.values())
+            if one.name in self._own and one.default is not one.empty
+        }
         for call in calls:
             yield from self._positional(call)
             for one, following in itertools.pairwise(call):

@@ -50,9 +50,17 @@ def wrappers_of(function: Any) -> Iterator[tuple[Any, Any]]:
     elif (wrapped := getattr(function, "__wrapped__", None)) is not None:
         # `functools.wraps` copies this attribute, so only a different one describes the wrapper.
         declared = getattr(function, "__signature__", None)
-        if declared is None or declared is getattr(wrapped, "__signature__", None):
+        if declared is None or declared is getattr(wrapped, "__signature__", None) or caller_of(function):
             yield function, wrapped
             yield from wrappers_of(wrapped)
+
+
+def caller_of(wrapper: Any) -> types.FunctionType | None:
+    """Return the user's function that a wrapper of the package ``decorator`` calls, or else None."""
+    if type(wrapper) is not types.FunctionType or package_of(wrapper) != "decorator":
+        return None
+    caller = inspect.getclosurevars(wrapper).nonlocals.get("caller")
+    return caller if type(caller) is types.FunctionType else None
 
 
 def _positions_of_wrapper(wrapper: Any, wrapped: Any) -> Positions:
@@ -67,7 +75,7 @@ def _positions_of_wrapper(wrapper: Any, wrapped: Any) -> Positions:
             return Positions.UNKNOWN
         alias, _, args, _ = code.co_varnames[code.co_argcount - 4 : code.co_argcount]
         return _read_calls(code, {alias}, (args,), Positions.SHIFTED)
-    if package_of(wrapper) in TRANSPARENT_PACKAGES:
+    if package_of(wrapper) in TRANSPARENT_PACKAGES or caller_of(wrapper):
         return Positions.KEPT
     code, inner = wrapper.__code__, list(signature_of(wrapped).parameters)
     own = code.co_varnames[: code.co_argcount]

@@ -1,13 +1,16 @@
 """Different functions never share cache keys. These tests need no server."""
 
+import contextlib
 import dataclasses
 import functools
 import importlib
 import logging
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pydantic
 import pytest
 import wrapt
 from django.utils.safestring import SafeString
@@ -249,6 +252,55 @@ def test_same_function_with_different_decorators_needs_an_explicit_key() -> None
             fresh.cached(ttl=1)(other)
     fresh.cached(ttl=1)(multiplied(3)(triple))
     fresh.cached(ttl=1, key="three:{number}")(multiplied(3)(double))
+
+
+def test_wrapper_that_a_factory_puts_around_a_top_level_function_counts_as_a_closure() -> None:
+    def identify(factor: Any) -> tuple[str, bytes]:
+        return CallKeys(multiplied(factor)(double), None, ()).identify((1,), {})
+
+    one, same, other = map(identify, (2, 2, 3))
+    assert one == same != other
+    assert one[0] == other[0] == f"{__name__}.double:1"
+    with pytest.raises(UsageError, match="depends on factor,"):
+        identify(SHOP)
+
+
+def test_attribute_of_a_wrapper_is_part_of_the_variant() -> None:
+    def identify(rate: int) -> tuple[str, bytes]:
+        wrapper: Any = multiplied(1)(lambda number: number)
+        wrapper.rate = rate
+        return CallKeys(wrapper, None, ()).identify((1,), {})
+
+    assert identify(1) == identify(1) != identify(2)
+
+
+def test_factory_may_use_common_decorators_and_equal_settings() -> None:
+    fresh, lock, errors = Cache(Cluster()), threading.Lock(), (OSError, KeyError)
+
+    def make(settings: Limits, label: str) -> Any:
+        @fresh.cached(1)
+        @labelled(label)
+        @pydantic.validate_call
+        def price(number: int) -> Any:
+            with lock, contextlib.suppress(*errors):
+                return number * settings.rate
+
+        return price
+
+    one = identity(make(Limits(rate=1), "a"))
+    assert one == identity(make(Limits(rate=1), "a"))
+    for rate, label in ((1, "b"), (2, "a")):
+        fresh = Cache(Cluster())
+        assert one != identity(make(Limits(rate=rate), label))
+
+
+class Limits(pydantic.BaseModel):
+    rate: int
+
+
+@contextlib.contextmanager
+def labelled(label: str) -> Any:
+    yield
 
 
 def test_duplicate_function_names_are_allowed_only_on_module_reload(

@@ -5,6 +5,7 @@ import operator
 import textwrap
 from typing import Any
 
+import decorator
 import pytest
 import wrapt
 
@@ -80,6 +81,7 @@ INJECTING = [
         wrap("return fn(get(), *a, **k)", lambda tenant, page=1: None),
         wrap("return fn(get(), page)", lambda tenant, page: None, "page"),
         Injecting(orders),
+        decorator.decorate(orders, lambda function, page, tenant: function(page, tenant or str(page))),
         wrapt.FunctionWrapper(orders, lambda wrapped, _, a, k: wrapped(*a, tenant="acme", **k)),
     ],
     ids=lambda _: "",
@@ -142,6 +144,7 @@ def test_ignored_parameter_that_is_supplied_needs_no_default(body: str) -> None:
         wrap("return fn(*a, **{name: value for name, value in k.items() if value})"),
         wrap("for name, value in k.items():\n k[name] = convert(value)\nreturn fn(*a, **k)"),
         wrap("copied = dict(k)\ncopied.pop('trace', None)\nreturn fn(*a, **copied)"),
+        decorator.decorate(orders, lambda function, *a, **k: function(*a, **k)),
         wrap("k = k.copy()\nreturn fn(*a, **k)"),
         wrap("return fn(page=page, tenant=tenant)", parameters="page, tenant=None"),
         wrap("return fn(first, *a, tenant=tenant, **k)", parameters="first, *a, tenant=None, **k"),
