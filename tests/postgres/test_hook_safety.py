@@ -207,6 +207,7 @@ def test_current_time_is_detected_as_text_and_as_a_number(shop, caplog, clock, i
     [
         lambda: datetime.datetime.now().replace(microsecond=0),
         lambda: datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds"),
+        lambda: time.strftime("%H:%M:%S"),
         lambda: int(time.time()),
         lambda: round(time.time()),
         lambda: int(time.time() * 1_000),
@@ -216,7 +217,7 @@ def test_rounded_current_time_is_cached_only_as_an_argument(shop, caplog, clock)
     def count(value):
         return len(shop.connection.execute(f"{COUNTER} WHERE %s::text <> ''", [value]).fetchall())
 
-    shop.cache.cached(600, key=f"at:{next(shop.numbers)}", depends=shop.db)(count)(clock())
+    shop.cache.cached(600, key=f"at:{next(shop.numbers)}:{{value}}", depends=shop.db)(count)(clock())
     assert "current time" not in caplog.text
     assert_not_cached(shop.cached(lambda: count(clock())), caplog, "passes the current time to a query")
 

@@ -1,6 +1,7 @@
 """The key must identify the tenant of a name that is a view or a partition in some schema."""
 
 import contextlib
+import itertools
 
 import psycopg
 import pytest
@@ -21,6 +22,8 @@ CREATE TABLE beta.part PARTITION OF root FOR VALUES IN ('beta');
 INSERT INTO root TABLE shared;
 CREATE TABLE tenant.mixed (name text PRIMARY KEY); INSERT INTO tenant.mixed VALUES ('tenant');
 CREATE VIEW acme.mixed AS TABLE acme.own;
+CREATE FUNCTION acme.who() RETURNS text LANGUAGE sql AS 'SELECT name FROM acme.own';
+CREATE FUNCTION beta.who() RETURNS text LANGUAGE sql AS 'SELECT name FROM beta.own';
 CREATE FUNCTION public.dynamic() RETURNS SETOF text LANGUAGE plpgsql
     AS $$ BEGIN RETURN QUERY EXECUTE format('TABLE %I', 'own'); END $$;
 """
@@ -109,8 +112,14 @@ def test_declared_rows_do_not_hide_the_tenant_from_an_outer_call(
     assert "declared rows do not record the tenant" in caplog.text
 
 
-@pytest.mark.parametrize("how", ["unwatched", "pipeline", "dynamic"])
-def test_tenant_view_that_cannot_be_looked_up_is_not_cached(shop, db, caplog, how):
+@pytest.mark.parametrize(
+    ("how", "query"),
+    [
+        *itertools.product(["unwatched", "pipeline"], ["TABLE own"]),
+        *itertools.product(["unwatched", "watched"], ["SELECT public.dynamic()", "SELECT who()"]),
+    ],
+)
+def test_tenant_relation_that_cannot_be_looked_up_is_not_cached(shop, db, caplog, how, query):
     db._tracker._warned_ns.clear()  # the cases share a warning, which is logged once a minute
     with psycopg.connect(shop.database.dsn, autocommit=True) as connection:
         if how != "unwatched":
@@ -124,10 +133,25 @@ def test_tenant_view_that_cannot_be_looked_up_is_not_cached(shop, db, caplog, ho
         reads = CountedReads()
         key = f"{next(shop.numbers)}:{{query}}"
         reads.function = shop.cache.cached(600, key=key, depends=declared_rows(db))(read)
-        reads.warm("acme", "TABLE public.shared")
-        query, schemas = "SELECT public.dynamic()" if how == "dynamic" else "TABLE own", ["acme", "beta"] * 3
+        reads.warm("acme", "SELECT min(name) FROM public.shared WHERE name IN ('acme')")
+        schemas = ["acme", "beta"] * 3
         assert [reads.function(schema, query) for schema in schemas] == schemas
     assert "the tenant's schema is unknown" in caplog.text
+
+
+def test_schema_counts_in_a_hashed_key_and_after_set_config(shop, db):
+    reads = CountedReads()
+    with shop.connect() as connection:
+
+        @shop.cache.cached(600, ignore=["connection", "reads", "shop"], depends=db)
+        def name(schema, padding):
+            connection.execute("SELECT set_config('search_path', %s, false)", [schema])
+            return reads.loaded(shop.rows("TABLE own", connection)[0][0])
+
+        reads.function = name
+        reads.warm("acme", list(range(100)))
+        assert "acme" not in name.key("acme", list(range(100)))
+        assert name("beta", list(range(100))) == "beta"
 
 
 def test_declared_rows_are_cached_if_keys_identify_the_tenant(shop, cached):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.arguments import TEXT_LENGTH_MAX, is_scalar_value
+from pycluster.client.patterns.cache.arguments import TEXT_LENGTH_MAX
 from pycluster.client.patterns.cache.background import check_background_without_dependencies, check_immutable
 from pycluster.client.patterns.cache.call_keys import CallKeys
 from pycluster.client.patterns.cache.counts import FUNCTION_TOTALS, CacheCounters
@@ -198,10 +198,10 @@ class CachedFunction:
             loader_name=self._name,
             counts=self.counts,
             passed_databases=passed,
+            key_arguments=self._keys.key_arguments(args, kwargs) if self.has_dependencies else (),
         )
         if self._source is not None:
             request.depend_on(self._source)
-            request.scalar_arguments = tuple(filter(is_scalar_value, (*args, *kwargs.values())))
         elif self.selections:
             request.depend_on(
                 tuple(

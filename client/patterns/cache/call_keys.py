@@ -13,6 +13,7 @@ from pycluster.client.patterns.cache.arguments import (
     PRIMITIVE_TYPES,
     NoEncodingError,
     encode_argument,
+    is_scalar_value,
     shorten,
 )
 from pycluster.client.patterns.cache.captured_variables import CapturedVariables
@@ -158,6 +159,11 @@ class CallKeys:
         # The key of a tuple is also that of a list, and the key of an enum omits its module.
         is_exclusive = any(isinstance(one, (tuple, enum.Enum)) for one in args)
         return key, encode_variant(self._function.marks + marks, is_exclusive=is_exclusive)
+
+    def key_arguments(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[object, ...]:
+        """Return the scalar arguments that are part of a call's key, which may be a digest of them."""
+        bound = self._bind(args, kwargs)
+        return tuple([bound[name] for name in self._in_key if is_scalar_value(bound[name])])
 
     def tags(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the tags for a call."""

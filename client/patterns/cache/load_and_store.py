@@ -116,7 +116,7 @@ class LoadAndStore(Lookup):
             ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
             # The encoding belongs to the load, because it can evaluate a lazy query.
             with Recording(tracker, subscription, ttl_ms, name, request.key, self.new_runner()) as recording:
-                recording.arguments = request.scalar_arguments
+                recording.arguments = request.key_arguments
                 result, entry, fresh_ms = yield from self._load_and_encode(request, claim, flight, tags)
             if entry is None or flight.is_private:
                 return result, entry, fresh_ms
@@ -154,6 +154,7 @@ class LoadAndStore(Lookup):
         known = [one for one in request.dependencies if resolves and one.tracker.subscription is not None]
         names = (one.selection.table for one in known)
         load = Load(names, request.loader_name, known if renewal else (), request.key)
+        load.arguments = request.key_arguments
         flight.is_private = True  # it stays private if a check raises
         try:
             with load, contextlib.nullcontext() if flight.has_stale_inputs else loading():

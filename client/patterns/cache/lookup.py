@@ -26,7 +26,7 @@ from pycluster.client.patterns.errors import OutdatedResultError, PatternError, 
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import plan_checks, plan_key_checks
 from pycluster.client.patterns.freshness.listing import EMPTY_LISTING, decode_listing, listing_in
-from pycluster.client.patterns.freshness.loads import running_loads
+from pycluster.client.patterns.freshness.loads import key_text, running_loads
 from pycluster.client.patterns.freshness.recording import pass_outwards
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
@@ -90,7 +90,7 @@ class CacheRequest:
         loader_name: The name of the loader, for warnings and events.
         counts: The counters of the loader's function.
         passed_databases: The databases that the call's arguments connect to, if it has dependencies.
-        scalar_arguments: The call's scalar arguments, if its dependencies are automatic.
+        key_arguments: The scalar arguments in the key, if the value has dependencies.
         is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
     """
@@ -110,7 +110,7 @@ class CacheRequest:
     counts: CacheCounters = UNDECORATED_COUNTS
     is_superseded: bool = False
     passed_databases: tuple[str, ...] = ()
-    scalar_arguments: tuple[object, ...] = ()
+    key_arguments: tuple[object, ...] = ()
 
     @property
     def failure_variant(self) -> bytes:
@@ -290,6 +290,7 @@ class Lookup:
             dependencies=request.dependencies,
             databases=request.databases,
             command=None if last is None else last.command,
+            key_arguments=request.key_arguments,
             loader_name=request.loader_name,
             counts=request.counts,
         )
@@ -314,7 +315,7 @@ class Lookup:
             request.results,
             databases=request.databases,
             source=request.source,
-            scalar_arguments=request.scalar_arguments,
+            key_arguments=request.key_arguments,
             loader_name=request.loader_name,
             counts=request.counts,
         )
@@ -478,7 +479,8 @@ class Lookup:
             UnreadableValueError: the entry is an unwritten value, which the loader cannot reproduce.
         """
         if running_loads.get():
-            pass_outwards(request.key, request.tags.checks, request.source is not None, entry.tags)
+            key = key_text(request.key, request.key_arguments)
+            pass_outwards(key, request.tags.checks, request.source is not None, entry.tags)
         try:
             value = self.decode_value(entry, request)
             if not entry.flags & FLAG_ERROR:

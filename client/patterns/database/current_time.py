@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 from pycluster.client.patterns.freshness.loads import Load
 
 _FIND_TIMES: Final = re.compile(
-    r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?)|\b(\d{10,19}(?:\.\d+)?)\b",
+    r"((?:\d{4}-\d\d-\d\d[T ])?\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?)|\b(\d{10,19}(?:\.\d+)?)\b",
     re.ASCII,
 ).findall
-"""Finds the ISO 8601 timestamps and the Unix times in a text."""
+"""Finds the ISO 8601 timestamps and times of day, and the Unix times in a text."""
 _UNITS_PER_SECOND: Final = (1, 10**3, 10**6, 10**9)
 _UNIX_TIME_MIN: Final = 10**9
 _UNIX_TIME_MAX: Final = 10**19
@@ -60,7 +60,8 @@ def _readings(value: object, now: datetime.datetime) -> Iterator[_Reading]:
         case str():
             for timestamp, number in _FIND_TIMES(value):
                 with contextlib.suppress(ValueError):  # not a valid date, so not the current one
-                    parsed = datetime.datetime.fromisoformat(timestamp) if timestamp else float(number)
+                    kind = datetime.time if timestamp[2:3] == ":" else datetime.datetime
+                    parsed = kind.fromisoformat(timestamp) if timestamp else float(number)
                     yield from _readings(parsed, now)
         case datetime.datetime():
             is_aware, fraction = value.utcoffset() is not None, value.microsecond

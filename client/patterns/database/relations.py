@@ -99,6 +99,9 @@ SELECT json_build_object(
                 SELECT FROM pg_depend
                 WHERE classid = 'pg_proc'::regclass AND objid = p.oid AND deptype = 'e'),
             'source', (SELECT prosrc FROM pg_language WHERE oid = prolang AND lanname IN ('sql', 'plpgsql')),
+            'is_repeated', EXISTS (
+                SELECT FROM pg_proc other WHERE other.proname = p.proname AND other.oid >= {_FIRST_USER_OID}
+                    AND other.pronamespace <> p.pronamespace),
             'definition', concat(prosqlbody), 'settings', proconfig,
             'parts', (
                 SELECT ARRAY[aggtransfn::oid::int8, aggfinalfn::oid::int8] FROM pg_aggregate
@@ -169,7 +172,8 @@ class Reads:
         indirection: Describes a name whose meaning can change without DDL on those tables, or is "".
         doubt: Why the result can change without a write to those tables, or "".
         named: The relations in the text of the query and of its functions.
-        opaque_functions: The functions that can read further relations, by dynamic SQL or another language.
+        opaque_functions: The functions whose relations depend on the session or are unknown: those that
+            several schemas have, and those with dynamic SQL or in another language.
     """
 
     tables: tuple[Table, ...] = ()
@@ -270,7 +274,9 @@ class _Walk:
             if not function["is_native"]:
                 self._doubts.add(f"its query may call the user-defined function {function['name']}()")
                 self._add_definition(function["definition"])
-                if (source := function["source"]) is None or "execute" in find_in_body(source).words:
+                source = function["source"]
+                is_chosen = function["is_repeated"] and ("", function["name"]) in self._references.functions
+                if is_chosen or source is None or "execute" in find_in_body(source).words:
                     self._opaque_functions.add(function["name"])
                 if source:
                     self.bodies.add((source, _function_path(function["settings"] or (), self._path)))

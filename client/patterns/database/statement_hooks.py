@@ -11,6 +11,7 @@ from pycluster.client.patterns.database.statement_tags import UncacheableError
 from pycluster.client.patterns.database.statement_tracking import (
     Actions,
     CacheCall,
+    check_text,
     in_savepoint,
     one_query,
     track,
@@ -18,7 +19,6 @@ from pycluster.client.patterns.database.statement_tracking import (
 from pycluster.client.patterns.database.statements import UNKNOWN, Effects, classify
 from pycluster.client.patterns.database.transactions import contained
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
-from pycluster.client.patterns.freshness.coverage import check_declared_names
 from pycluster.client.patterns.freshness.loads import enclosing_loads, process_loads, running_loads
 from pycluster.client.patterns.freshness.recording import discard_recordings, reject_recordings
 
@@ -104,7 +104,7 @@ def note_unwatched(connection: str, is_standby: bool = False, sql: object = None
         if declaring and (references := find_references(sql)) is not None:
             for load in declaring:
                 for tracker in load.trackers:
-                    check_declared_names(load, tracker, references.relations)
+                    check_text(load, tracker, references)
 
 
 def without_orm(driver: str) -> str:

@@ -16,7 +16,13 @@ import attrs
 from pycluster.client.errors import ClusterError
 from pycluster.client.patterns.database import equalities
 from pycluster.client.patterns.database.current_time import reject_current_time
-from pycluster.client.patterns.database.references import RELATIVE_TIMES, References, find_references
+from pycluster.client.patterns.database.read_only_names import READ_ONLY_NAMES
+from pycluster.client.patterns.database.references import (
+    RELATIVE_TIMES,
+    RESERVED,
+    References,
+    find_references,
+)
 from pycluster.client.patterns.database.relations import Queries, Reads, find_reads
 from pycluster.client.patterns.database.statement_tags import (
     Followed,
@@ -115,6 +121,14 @@ def track(
             if running := recordings():
                 return (yield from statement.record(running, conditions.selections))
     return None
+
+
+def check_text(load: Load, tracker: FreshnessTracker, references: References) -> None:
+    """Check a load's declared rows and its key against a statement whose names cannot be looked up."""
+    check_declared_names(load, tracker, references.relations)
+    for schema, name in sorted(references.functions):
+        if schema not in ("", "pg_catalog") or name not in READ_ONLY_NAMES | RESERVED | {"copy"}:
+            check_unresolved(load, tracker, f"through the function {name}()")
 
 
 def in_savepoint[R](watched: WatchedConnection, queries: Queries[R]) -> Actions[R]:
@@ -235,13 +249,11 @@ class _Statement:
             if tracker is None:
                 continue
             if reads is None:
-                check_declared_names(load, tracker, self._references.relations)
+                check_text(load, tracker, self._references)
             else:
                 _check_tenants(load, tracker, reads)
                 for name in sorted(reads.opaque_functions):
-                    check_unresolved(
-                        load, tracker, f"through {name}(), which has dynamic SQL or is not in SQL"
-                    )
+                    check_unresolved(load, tracker, f"through the function {name}()")
 
     def record(
         self, running: Sequence[Recording], found: Sequence[Selection]
@@ -261,6 +273,8 @@ class _Statement:
             return shape, tables, with_tenant_tags(subscription, keys, tenants)
 
         shape, tables, keys = yield from resolve()
+        if not tables and "set_config" in self._references.words:
+            return None  # like `SET`; it can change the search path, so no lookup could confirm it
         if shape.ddl_versions is not None:
             versions = yield from _read_versions(running, keys)
             needed = _with_leases(last, keys)

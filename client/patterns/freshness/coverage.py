@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
-from pycluster.client.patterns.freshness.loads import Load
+from pycluster.client.patterns.freshness.loads import Load, key_text
 from pycluster.client.patterns.freshness.subscription import DEFINITIONS, Subscription
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
 
@@ -81,7 +81,7 @@ def check_tenant(
         )
         return
     is_repeated = is_repeated or name in subscription.repeated_names
-    if is_repeated and not _identifies_schema(load.key, candidates, subscription):
+    if is_repeated and not _identifies_schema(key_text(load.key, load.arguments), candidates, subscription):
         load.reject(
             f"it reads {table}, and another schema also has a table or view {name}; put the schema's name "
             "into the key, between colons, and no other such schema, or pass `keys_identify_tenant=True` to "

@@ -43,7 +43,7 @@ class Load:
         key: The full key of the value.
 
     Attributes:
-        arguments: The arguments of the cached call, if the dependencies are automatic.
+        arguments: The scalar arguments in the key.
         trackers: The databases whose tables the stored value will depend on.
         translated_schemas: The schemas that SQLAlchemy's ``schema_translate_map`` has put into queries.
         started_ns: The start, on the monotonic clock.
@@ -145,6 +145,11 @@ class Load:
         if self.has_unknown_standby and not subscription.replicas:
             return False
         return all(server in subscription.replicas for server in self.standbys.values())
+
+
+def key_text(key: str, arguments: Iterable[object]) -> str:
+    """Return a key followed by its string arguments, because a long key has only their digest."""
+    return ":".join([key, *(one for one in arguments if isinstance(one, str))])
 
 
 def calling_line() -> str:

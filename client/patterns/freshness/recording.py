@@ -203,7 +203,7 @@ def pass_outwards(
     """Make the caller's recordings depend on a value that another load has produced, and check its tables.
 
     Args:
-        key: The value's full key.
+        key: The value's :func:`key_text`.
         checks: The checks of the call that got the value.
         is_automatic: Whether that call has automatic dependencies.
         encoded_tags: The value's tag list.
