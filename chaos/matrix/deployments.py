@@ -147,15 +147,19 @@ WILDCARD_JOINER = attrs.evolve(STORE, host_options=((), ("--bind", "*"), ()))
 PLACED = attrs.evolve(STORE, zones=("a", "b", "c"), replicas=1)
 REPLICA_PER_ZONE = attrs.evolve(STORE, hosts=4, zones=("a", "b", "c", "a"), replicas=2)
 """Accepts writes without zone `a`, which has half of the hosts."""
-EVENTUAL = Profile(options=("--appendonly", "yes", "--cluster-node-timeout", "20000"), hosts=2)
+# By default, a Redis port would wait for the replicas that these profiles' events stall or cut off.
+_ASYNCHRONOUS = ("--consistency", "eventual")
+EVENTUAL = Profile(
+    options=(*_ASYNCHRONOUS, "--appendonly", "yes", "--cluster-node-timeout", "20000"), hosts=2
+)
 """For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
 failovers on a busy machine, and is also how long a failover waits for a crashed primary's files.
 """
-SNAPSHOTS = Profile(options=("--save", "3600 1", "--cluster-node-timeout", "5000"))
+SNAPSHOTS = Profile(options=(*_ASYNCHRONOUS, "--save", "3600 1", "--cluster-node-timeout", "5000"))
 """Asynchronous replication with snapshots as the only files. The node timeout outlasts a replica's stall."""
 COMPOSE = Profile(options=(), is_container=True)
-LOSSY = Profile(options=())
-"""The default consistency without persistence, so a failover loses writes."""
+LOSSY = Profile(options=_ASYNCHRONOUS)
+"""Asynchronous replication without persistence, so a failover loses writes."""
 README_STORE = Profile(options=("--nodes", "6", "--replicas", "1"), is_readme=True)
 README_CACHE = attrs.evolve(README_STORE, options=(*README_STORE.options, "--cache", "1gb"))
 """The README's two `up` commands, which test the defaults. They must get no further options."""
