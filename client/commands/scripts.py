@@ -13,6 +13,8 @@ from pycluster.client.protocol.resp import Argument, encode
 
 CACHED_SCRIPTS_MAX: Final = 1_000
 """The maximum number of script sources that a client caches."""
+AWAIT_REPLICA_LUA: Final = "if redis.await_replica then redis.await_replica() end"
+"""Makes a script's reply wait for an in-sync replica on another host, if the server and its shard can."""
 
 
 def _digest(script: Argument) -> str:

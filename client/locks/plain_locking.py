@@ -6,7 +6,7 @@ import re
 from types import SimpleNamespace
 from typing import Any, Final, Literal, Protocol
 
-from pycluster.client.commands.scripts import script_request
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, script_request
 from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import LockError, LockLostError
 from pycluster.client.forks import fork_generation
@@ -55,7 +55,9 @@ end
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
 _ACQUIRE_SCRIPT: Final = f"""{_PROTECT_LUA}
 local holder = redis.call('GET', KEYS[1])
-if holder then return holder == ARGV[1] and 1 or 0 end
+if holder and holder ~= ARGV[1] then return 0 end
+{AWAIT_REPLICA_LUA}
+if holder then return 1 end
 local ttl = ARGV[2] == '0' and {{}} or {{'PX', ARGV[2]}}
 local refusal = protect(ARGV[3], ttl)
 if refusal then return refusal end
@@ -66,6 +68,7 @@ _EXTEND_SCRIPT: Final = f"""{_PROTECT_LUA}
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 local left = redis.call('PTTL', KEYS[1])
 if left < 0 then return 0 end
+{AWAIT_REPLICA_LUA}
 local ttl = tonumber(ARGV[2])
 if ARGV[3] == '0' then ttl = ttl + left end
 if ttl > 0 then

@@ -21,10 +21,12 @@ INTERNAL_USER = "internal connection"
 class ServedEngine:
     """A cluster node without a bus. The test assigns the slots."""
 
+    HAS_SLOTS = True
+
     def __init__(self, digit: str, **settings: str) -> None:
         self._engine = Engine(
             config={"enable-debug-command": "yes", **settings},
-            cluster=True,
+            cluster=self.HAS_SLOTS,
             node_id=digit * 40,
             run_id=digit * 40,
         )
@@ -82,3 +84,9 @@ class ServedEngine:
                 if call is None:
                     return
                 call()
+
+
+class PlainEngine(ServedEngine):
+    """A node without slots, like that of a plain port."""
+
+    HAS_SLOTS = False

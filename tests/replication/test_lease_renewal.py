@@ -139,3 +139,66 @@ def test_queued_transaction_waits_for_the_renewal(
         assert not reader.exists("k")
     page.write(None)
     assert writer.recv(100) == b"*1\r\n+OK\r\n"
+
+
+def lose_lease(page: LeasePage, *, covers_reads: bool = True) -> None:
+    page.set_covers_reads(covers_reads)
+    page.set_wait(1)
+    page.write(1)
+
+
+@pytest.mark.parametrize(
+    "read", ["GET k", "MGET k", "TTL k", "EVAL_RO return 0", "HGETALL h", "FT.SEARCH i *"]
+)
+def test_cut_off_primary_refuses_reads_once_the_lease_is_lost(
+    page: LeasePage, node: ServedEngine, read: str
+) -> None:
+    lose_lease(page)
+    with node.client() as reader, pytest.raises(redis.ResponseError, match="cut off"):
+        reader.execute_command(*read.split())
+
+
+def test_cut_off_primary_refuses_a_read_that_was_queued_before(
+    page: LeasePage, writer: socket.socket
+) -> None:
+    for command in (b"MULTI\r\n", b"GET k\r\n"):
+        writer.sendall(command)
+        assert writer.recv(100).startswith(b"+")
+    lose_lease(page)
+    writer.sendall(b"EXEC\r\n")
+    assert b"CLUSTERDOWN cut off" in writer.recv(200)
+
+
+@pytest.mark.parametrize("reason", ["short fault", "two hosts", "setting", "readonly"])
+def test_primary_without_a_lease_may_still_serve_reads(
+    page: LeasePage, node: ServedEngine, reason: str
+) -> None:
+    with node.client(single_connection_client=True) as reader:
+        reader.set("k", "v")
+        lose_lease(page, covers_reads=reason != "two hosts")
+        if reason == "short fault":
+            page.set_wait(2**62)
+        elif reason == "setting":
+            node.call(lambda engine: engine.config_set({"cluster-allow-reads-when-down": "yes"}))
+        elif reason == "readonly":
+            reader.readonly()
+        assert reader.get("k") == reader.eval_ro("return redis.call('GET', KEYS[1])", 1, "k") == b"v"
+
+
+def test_cut_off_primary_answers_diagnostics(page: LeasePage, node: ServedEngine) -> None:
+    with node.client() as reader:
+        reader.set("k", "v")
+        lose_lease(page)
+        assert (reader.dbsize(), reader.keys(), reader.function_list()) == (1, [b"k"], [])
+        assert reader.memory_usage("k")
+
+
+def test_cut_off_primary_invalidates_the_caches_of_its_tracking_clients(
+    page: LeasePage, writer: socket.socket
+) -> None:
+    writer.sendall(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET k\r\n")
+    received = b""
+    while not received.endswith(b"+OK\r\n_\r\n"):
+        received += writer.recv(1_000)
+    lose_lease(page)
+    assert writer.recv(100) == b">2\r\n$10\r\ninvalidate\r\n_\r\n"

@@ -1,8 +1,8 @@
 """The distributed lock algorithm. Acquiring, renewing and releasing each take one round trip.
 
-A lease-based lock can be lost while its holder is working: the process is suspended, the network is
-partitioned, or a primary fails before the lock is replicated. Each holder therefore gets a fencing token that
-is higher than all earlier tokens. The store of the protected data should reject lower tokens.
+A grant waits for a replica on another host, so a primary that is cut off grants nothing. A lease-based lock
+can still be lost while its holder is suspended or disconnected. Each holder therefore gets a fencing token
+that is higher than all earlier tokens. The store of the protected data should reject lower tokens.
 
 A pycluster node recognises the owner and fencing tokens, and does not evict them
 (``crates/store/src/evict/coordination.rs``).
@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import attrs
 
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.patterns.errors import LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
@@ -34,7 +35,7 @@ TURN_MS: Final = 250
 # so the owner is also written to a second key, which becomes authoritative once other data is stored under
 # the name. A trailing asterisk records that the second key is authoritative, in case that data is later
 # removed.
-_HOLDER_PRELUDE_LUA: Final = """
+_HOLDER_PRELUDE_LUA: Final = f"""
 local kind = redis.call('TYPE', KEYS[1]).ok
 local there = kind == 'string' and redis.call('GET', KEYS[1])
 local holder, aside = there, kind ~= 'none' and (not there or string.byte(there) == 252)
@@ -44,6 +45,7 @@ elseif aside then holder = beside end
 local function hold(owner, ttl)
     redis.call('SET', KEYS[2], aside and owner .. '*' or owner, 'PX', ttl)
     if not aside then redis.call('SET', KEYS[1], owner, 'PX', ttl) end
+    {AWAIT_REPLICA_LUA}
 end
 """
 # A token is the time in microseconds, or the previous token plus one if that is higher. Tokens therefore
