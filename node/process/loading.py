@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pycluster.node._engine import Engine, rdb_position
 from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
 from pycluster.node.obsolete_files import migrate_markers
+from pycluster.node.process.final_snapshot import take_final_mark
 from pycluster.node.set_aside import aof_files, set_aside, set_aside_files
 from pycluster.runtime import clock
 
@@ -151,6 +152,8 @@ def begin_loading(engine: Engine, stored: StoredData | None) -> None:
     is_aof_enabled = engine.config_get("appendonly")["appendonly"] == "yes"
     if stored is not None and stored.path is not None:
         log.info("loading %s, %d bytes", stored.path, stored.path.stat().st_size)
+        if not take_final_mark(stored.path):
+            engine.assume_outdated_snapshot()
         if is_aof_enabled:
             engine.load_aof(dump=stored.path)
         else:

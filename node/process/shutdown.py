@@ -10,6 +10,7 @@ import enum
 import logging
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 import attrs
@@ -17,6 +18,7 @@ import trio
 
 from pycluster.node._engine import Engine, EngineError
 from pycluster.node.process.final_rewrite import FinalRewrite
+from pycluster.node.process.final_snapshot import mark_final
 from pycluster.node.process.turns import TurnNotifier
 
 if TYPE_CHECKING:
@@ -317,6 +319,10 @@ class Shutdown:
             return True
         self._is_saving = False
         self._has_dump = self._engine.end_final_save()
+        if self._has_dump and (self._is_primary or (self._cluster and self._cluster.is_cluster_stopping)):
+            await trio.to_thread.run_sync(
+                mark_final, Path(self._setting("dir"), name or self._setting("dbfilename"))
+            )
         return self._has_dump
 
     async def _report_exit_to_cluster(self) -> None:

@@ -12,7 +12,7 @@ from client_servers.django_backend import url
 from support.backups import output_of
 
 from pycluster.client import Cluster
-from pycluster.client.patterns import Cache, Lock, SemanticCache, SpreadKeys
+from pycluster.client.patterns import Cache, Change, Lock, SemanticCache, SpreadKeys, WriteBehind
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.restore_run import DELETED_KEYS_NOTE
@@ -163,6 +163,24 @@ def test_empty_cluster_gets_the_locks_of_the_backup(
         client.flushall()
         assert "skipped" not in restore(cluster, tmp_path / "backup")
         assert not client.lock("plain-held").acquire(blocking=False)
+
+
+def test_restored_journal_is_not_written_over_newer_rows(
+    cluster: LocalCluster, client: Any, tmp_path: Path
+) -> None:
+    written: list[Change] = []
+    users = WriteBehind(Cache(client), "users", written.extend, ttl=TTL_S, interval=0)
+    users.set("user:7", "old")
+    client.xadd("journal:audit", {"event": "login"})
+    run(cluster, "backup", tmp_path / "backup")
+    with users:
+        users.set("user:7", "new")
+    written.clear()
+    with users:
+        restore(cluster, tmp_path / "backup", "--replace")
+    assert not written
+    assert [change.value for change in users.recovered()] == ["old"]
+    assert client.xinfo_groups("journal:audit") == []
 
 
 def test_application_keys_with_similar_names_are_restored(

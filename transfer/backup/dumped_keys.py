@@ -21,6 +21,8 @@ _MATCH_FOLLOWER_NAME: Final = re.compile(rb"cdc:\{\d+\}:[^:]+:").match
 _MATCH_LOCK_TOKEN: Final = re.compile(
     rf"{LOCK_OWNER_PREFIX}[0-9a-f]{{16}}\*?|{TOKEN_PREFIX}[0-9a-f]{{16}}".encode()
 ).fullmatch
+_STREAM_TYPES: Final = (15, 19, 21)
+"""The RDB types of a stream without extensions."""
 _LOCK_START_BYTES: Final = 33
 """Longer than a lock's token."""
 
@@ -46,6 +48,11 @@ def is_lock_key(payload: bytes) -> bool:
         return False
     start = string_start(payload, _LOCK_START_BYTES)
     return start.startswith(_LOAD_LOCK_PREFIX) or bool(_MATCH_LOCK_TOKEN(start))
+
+
+def may_be_journal(key: bytes, payload: bytes) -> bool:
+    """Return whether a key with this DUMP payload is a stream that is named like a write-behind journal."""
+    return payload[0] in _STREAM_TYPES and b"journal:" in key
 
 
 def is_ambiguous_tag(key: bytes) -> bool:

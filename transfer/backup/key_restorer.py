@@ -9,12 +9,19 @@ import attrs
 
 from pycluster.client import Cluster, ResponseError
 from pycluster.client.errors import NoAckError, OutOfMemoryError, ReadOnlyError
+from pycluster.client.patterns.writing.recovery import RECOVERY_GROUP
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.slots import key_slot
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.runtime import clock
-from pycluster.transfer.backup.dumped_keys import is_ambiguous_tag, is_follower_key, is_lock_key, is_tag_key
+from pycluster.transfer.backup.dumped_keys import (
+    is_ambiguous_tag,
+    is_follower_key,
+    is_lock_key,
+    is_tag_key,
+    may_be_journal,
+)
 from pycluster.transfer.backup.manifest import DataSet, Part
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.sources import ALL_SLOTS
@@ -47,12 +54,27 @@ MEMORY_TOLERANCE = 1.05
 """A restore may exceed `maxmemory` by this factor. A server's overhead varies, so the keys of a full server
 would otherwise not fit in a target of the same size.
 """
+_MARK_JOURNAL = f"""
+local is_named = KEYS[1]:find('journal:', 1, true) and redis.call('TYPE', KEYS[1]).ok == 'stream'
+local first = is_named and redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 1)[1]
+if first and #first[2] == 4 and first[2][1] == 'k' and first[2][3] == 'v' then
+    redis.call('XGROUP', 'DESTROY', KEYS[1], '{RECOVERY_GROUP}')
+    redis.call('XGROUP', 'CREATE', KEYS[1], '{RECOVERY_GROUP}', '$')
+end
+return {{ok = 'OK'}}"""
+"""Marks the entries of a write-behind journal, whose rows may have changed since the backup."""
+_RESTORE_AND_MARK = f"""
+local reply = redis.pcall('RESTORE', KEYS[1], unpack(ARGV))
+if reply.err then return reply end
+{_MARK_JOURNAL}"""
+"""Restores atomically with the mark, because a writer may be waiting for the journal."""
 _RESTORE_WITH_TOLERANCE = f"""#!lua flags=allow-oom
 local info = redis.call('INFO', 'memory')
 local function field(name) return tonumber(info:match('\\n' .. name .. ':(%d+)')) end
 local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[2]
 needed = needed - (tonumber(redis.pcall('MEMORY', 'USAGE', KEYS[1], 'SAMPLES', 0)) or 0)
-return needed <= field('maxmemory') * {MEMORY_TOLERANCE} and redis.call('RESTORE', KEYS[1], unpack(ARGV))"""
+if needed > field('maxmemory') * {MEMORY_TOLERANCE} then return false end
+{_RESTORE_AND_MARK}"""
 
 _SingleRestore = tuple[int, bytes, int | None, bytes]
 """A `Record` that is sent as one RESTORE."""
@@ -350,6 +372,8 @@ class _PartWorker:
                 self.counts.unconfirmed += 1
                 reply = run_requests(client, writer.restore(key, expiry_ms or 0, payload, self._flags))
                 self.counts.unconfirmed -= not _is_outcome_unknown(reply)
+                if reply and not isinstance(reply, Exception) and may_be_journal(key, head_of(payload)):
+                    client.run(Request((b"EVAL", _MARK_JOURNAL, 1, key), key, Access.IDEMPOTENT))
             if reply is None:
                 yield database, key, expiry_ms, payload[:]
             elif error := self._record_outcome(key, reply):
@@ -382,7 +406,8 @@ class _PartWorker:
         ]
         for args in calls:
             # Safe to retry: a second RESTORE keeps or replaces the key that the first RESTORE wrote.
-            pipeline.run(Request((b"RESTORE", *args), args[0], Access.IDEMPOTENT))
+            command = (b"EVAL", _RESTORE_AND_MARK, 1) if may_be_journal(args[0], args[2]) else (b"RESTORE",)
+            pipeline.run(Request((*command, *args), args[0], Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
         replies = list(pipeline.execute())

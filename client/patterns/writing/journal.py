@@ -9,27 +9,27 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA
+from pycluster.client.errors import ClusterError, PatternError, UsageError
 from pycluster.client.forks import fork_generation
-from pycluster.client.patterns.cache.unwritten import EntryId, format_entry_id, settle
+from pycluster.client.patterns.cache.unwritten import EntryId, format_entry_id, settle, withdraw
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
-from pycluster.client.patterns.steps.keys import same_slot_key
+from pycluster.client.patterns.steps.keys import key_text, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,
     Send,
-    SendAll,
     Sleep,
     Steps,
     blocking_request,
     read_request,
-    write_request,
 )
 from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.patterns.values.serializers import Codec
+from pycluster.client.patterns.writing.recovery import FIND_MARK_LUA, RecoveredEntries
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
@@ -43,6 +43,28 @@ POLL_INTERVAL_MS: Final = 100
 XREAD_BLOCK_MS: Final = 500
 RETRY_DELAY_MS_MAX: Final = 30_000
 RECEIPTS_TTL_MS: Final = 60_000
+CHECKPOINT_TIMEOUT_MS: Final = 30_000
+
+# Without a token, a repeated entry is better than a lost one.
+_APPEND_SCRIPT: Final = Script(
+    f"""
+local id = redis.call('XADD', KEYS[1], '*', 'k', ARGV[1], 'v', ARGV[2])
+{AWAIT_REPLICA_LUA}
+return {{id, redis.call('XLEN', KEYS[1])}}
+""",
+    repeatable=True,
+)
+# ARGV[1] is the ID of a batch's last entry, and ARGV[2] is the checkpoint of the previous reply.
+_CHECKPOINT_SCRIPT: Final = Script(
+    f"""
+if #redis.call('XRANGE', KEYS[1], ARGV[1], ARGV[1]) == 0 then return {{'gone'}} end
+{FIND_MARK_LUA}
+if mark then return {{'marked', mark}} end
+local checkpoint = redis.checkpoint and redis.checkpoint(ARGV[2])
+return checkpoint and {{'pending', checkpoint}} or {{'durable'}}
+""",
+    read_only=True,
+)
 
 # KEYS[2] is a hash of *receipts*: the ID of a key's latest written change, if its value was not cached yet. A
 # caller that the writer has overtaken needs a receipt, because a later change may have been written too.
@@ -124,6 +146,7 @@ class Journal:
         self.failure: Exception | None = None
         self.key, self._codec, self._prefix = key, codec, prefix
         self._receipts_key = same_slot_key(key, ":receipts")
+        self.recovered = RecoveredEntries(key)
         self._batch_size, self._pending_max = batch, pending_max
         self._interval_ms = to_milliseconds(interval, "interval", allow_zero=True)
         # Only the writer can shrink a journal that has filled the memory.
@@ -141,17 +164,7 @@ class Journal:
             self._pending = yield Send(read_request("XLEN", self.key))
             if self._pending >= self._pending_max:
                 raise JournalFullError(self._pending, self.failure)
-        request = write_request(
-            "XADD", self.key, "*", "k", key, "v", bytes((code,)) + payload, repeatable=True
-        )
-        # Without a token, a repeated entry is better than a lost one.
-        request.use_token, length = True, read_request("XLEN", self.key)
-        length.use_token = False
-        added, pending = yield SendAll([request, length])
-        if isinstance(added, Exception):
-            raise added
-        if not isinstance(pending, Exception):
-            self._pending = pending
+        added, self._pending = yield from _APPEND_SCRIPT.call([self.key], key, bytes((code,)) + payload)
         if self._has_exited:
             self._has_exited = False  # warn only once per block
             log.warning(
@@ -164,6 +177,10 @@ class Journal:
     def state_request(self, key: str, entry_id: EntryId) -> Request[Any]:
         """Return the request whose reply is the value of a change's `ChangeState`."""
         return _STATE_SCRIPT.request([self.key, self._receipts_key], format_entry_id(entry_id), key)
+
+    def recovered_changes(self) -> Steps[Sequence[Change]]:
+        """Return the latest recovered change of each key."""
+        return self._latest_change_per_key((yield from self.recovered.read()))
 
     def run_flush_loop(self) -> Steps[None]:
         """Flush changes whenever this process holds the writer lock, until :attr:`closing` is set."""
@@ -203,9 +220,12 @@ class Journal:
 
     def _flush(self, held: Held, generation: int) -> Steps[None]:
         backoff = ExponentialBackoff(POLL_INTERVAL_MS, RETRY_DELAY_MS_MAX)
+        yield from self.recovered.report()
         while generation == fork_generation():
             yield from self._writer_lock.renew(held)
             entries = yield from self._next_entries()
+            if entries and not (yield from self._await_checkpoint(held, entries)):
+                continue
             if entries and generation == fork_generation():
                 self.batch = self._latest_change_per_key(entries)
                 try:
@@ -231,6 +251,42 @@ class Journal:
                 backoff.reset()
             elif self.closing:
                 return
+
+    def _await_checkpoint(self, held: Held, entries: Sequence[Any]) -> Steps[bool]:
+        """Wait until no crash or failover can remove ``entries``, or bring back the entries before them.
+
+        An older change could otherwise be written again after these. Returns False if the entries must not be
+        written, because they have left the journal or because some are recovered.
+        """
+        started_ms = renewed_ms = clock.monotonic_ms()
+        checkpoint = b""
+        while True:
+            match (yield from _CHECKPOINT_SCRIPT.call([self.key], entries[-1][0], checkpoint)):
+                case [b"marked", mark]:
+                    yield from self._set_aside(entries, _parse_entry_id(mark))
+                    return False
+                case [b"pending", checkpoint]:
+                    now_ms = clock.monotonic_ms()
+                case reply:
+                    return bool(reply == [b"durable"])
+            if now_ms - started_ms >= CHECKPOINT_TIMEOUT_MS:
+                raise PatternError(
+                    f"the journal {self.key} is not fsynced and replicated after "
+                    f"{CHECKPOINT_TIMEOUT_MS // 1_000} s; check the disks and the replicas of its shard"
+                )
+            if now_ms - renewed_ms >= LOCK_RENEW_INTERVAL_MS:
+                renewed_ms = now_ms
+                yield from self._writer_lock.renew(held)
+            yield Sleep(min(1 + (now_ms - started_ms) // 4, POLL_INTERVAL_MS))
+
+    def _set_aside(self, entries: Sequence[Any], mark: EntryId) -> Steps[None]:
+        """Remove the ``entries`` up to ``mark`` from the journal, and their values from the cache."""
+        marked = [entry for entry in entries if _parse_entry_id(entry[0]) <= mark]
+        for stream_id, (_, key, _, _) in marked:
+            yield from withdraw(self._prefix + key_text(key), _parse_entry_id(stream_id))
+        yield from self.recovered.set_aside([entry[0] for entry in marked])
+        if marked:
+            yield from self.recovered.report()
 
     def _retire(self, entries: Sequence[Any]) -> Steps[None]:
         """Settle the cached values of the written batch, and remove its ``entries`` from the journal."""
@@ -268,7 +324,7 @@ class Journal:
         """Return the latest change of each key, in journal order."""
         latest: dict[str, Change] = {}
         for stream_id, (_, key, _, stored) in entries:
-            name = key.decode("utf-8", "surrogateescape")
+            name = key_text(key)
             latest.pop(name, None)
             latest[name] = Change(_parse_entry_id(stream_id), name, self._codec.loads(stored[0], stored[1:]))
         return tuple(latest.values())

@@ -31,6 +31,9 @@ class WriteBehind:
     The database lags behind the journal, so a pending change overwrites a later direct write to its row.
     Readers that bypass the cache get the old row, as in an outage unless the cache has ``outage="raise"``.
 
+    Changes that come from a backup, or from a snapshot after a crash, may be older than their rows. The
+    writer sets them aside and logs a warning; see :meth:`recovered`.
+
     Args:
         cache: The cache that readers use.
         name: The journal's name, which must be the same in all processes.
@@ -74,6 +77,21 @@ class WriteBehind:
         """
         self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
+
+    def recovered(self) -> Sequence[Change]:
+        """Return the changes that a writer has set aside after a restore or a crash, the latest for each key.
+
+        They are kept until :meth:`write_recovered` or :meth:`discard_recovered`.
+        """
+        return self._cache.run(self._journal.recovered_changes())
+
+    def write_recovered(self) -> None:
+        """Queue the recovered changes for writing. They overwrite any newer rows."""
+        self._cache.run(self._journal.recovered.resubmit())
+
+    def discard_recovered(self) -> None:
+        """Delete the recovered changes without writing them."""
+        self._cache.run(self._journal.recovered.discard())
 
     def __enter__(self) -> Self:
         self._generation = fork_generation()
@@ -121,6 +139,18 @@ class AsyncWriteBehind:
         """Cache a value and queue it for writing. See :meth:`WriteBehind.set`."""
         await self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
+
+    async def recovered(self) -> Sequence[Change]:
+        """Return the changes that a writer has set aside. See :meth:`WriteBehind.recovered`."""
+        return await self._cache.run(self._journal.recovered_changes())
+
+    async def write_recovered(self) -> None:
+        """Queue the recovered changes for writing. They overwrite any newer rows."""
+        await self._cache.run(self._journal.recovered.resubmit())
+
+    async def discard_recovered(self) -> None:
+        """Delete the recovered changes without writing them."""
+        await self._cache.run(self._journal.recovered.discard())
 
     async def _run_flush_loop(self) -> None:
         await self._cache.run(self._journal.run_flush_loop(), lambda: self._write(self._journal.batch))

@@ -1,5 +1,6 @@
 """Where a node's data must be stored before it may shut down."""
 
+import os
 from collections.abc import Callable
 from typing import Any
 
@@ -30,7 +31,8 @@ class FakeEngine(EngineStandIn):
     paused: list[str] = attrs.field(factory=list)
 
     def config_get(self, pattern: str) -> dict[str, str]:
-        return {"save": "", "appendonly": "no", "shutdown-timeout": "0", **self.settings}
+        files = {"dir": os.devnull, "dbfilename": "dump.rdb"}
+        return {"save": "", "appendonly": "no", "shutdown-timeout": "0", **files, **self.settings}
 
     def info(self, *sections: str) -> dict[str, str]:
         return {"aof_last_write_status": "err" if self.is_full else "ok"}
