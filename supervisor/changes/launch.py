@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from pycluster.runtime.lifecycle.release import is_outdated
 from pycluster.supervisor.changes.change_messages import (
     describe_backups,
     describe_overrides,
@@ -21,11 +22,13 @@ from pycluster.supervisor.changes.live_settings import (
     drop_node_overrides,
 )
 from pycluster.supervisor.changes.options.outdated_options import enforced_settings
+from pycluster.supervisor.changes.persistence_upgrade import FIRST_RELEASE, without_shard_defaults
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.secrets import without_weak_secrets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.confirmation import print_notes
+from pycluster.supervisor.diagnostics.versions import running_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import (
     nodes_missing_from_config,
@@ -146,6 +149,10 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
         directory.write_config(before)
         names = join_truncated([each.name for each in missing])
         print_notes([f"cluster.json was out of date; added the nodes that joined since: {names}"])
+    versions = running_versions(directory, before).values() if before.has_shard_defaults else ()
+    if any(each and is_outdated(each, FIRST_RELEASE) for each in versions):
+        before, config = without_shard_defaults(before), without_shard_defaults(config)
+        directory.write_config(before)
     config = without_weak_secrets(directory, before, config, takes_guests=plan.options.hosts.takes_guests)
     if plan.record != plan.seen.last_start:
         # The record precedes the config, so that a crash cannot leave a change on this host only.

@@ -6,6 +6,7 @@ import attrs
 import trio
 
 from pycluster.supervisor.changes.persistence_upgrade import (
+    FIRST_RELEASE,
     with_aofs_that_fit,
     with_shard_defaults,
 )
@@ -22,8 +23,6 @@ from pycluster.supervisor.runner.start_record import StartRecord
 
 log = logging.getLogger(__name__)
 
-FIRST_RELEASE = "0.10.0"
-"""The first release whose nodes know these defaults."""
 CHECK_INTERVAL_S = 3.0
 
 

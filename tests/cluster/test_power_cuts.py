@@ -18,6 +18,7 @@ from pycluster.supervisor.changes.checks.ports import find_free_port_range
 KEYS = 100
 DATA = {f"{{b}}{number}": "v" for number in range(KEYS)}
 AOF = ("--appendonly", "yes", "--save", "")
+SNAPSHOTS = ("--appendonly", "no")
 
 
 def node(port: int) -> Any:
@@ -70,7 +71,7 @@ def test_saved_keys_survive_a_power_failure_right_after_their_migration(
     command_line: CommandLine, recovered: CommandLine
 ) -> None:
     port = find_free_port_range(2)
-    command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "0", "--port", str(port))
+    command_line.succeed("up", "--detach", "--nodes", "2", "--replicas", "0", "--port", str(port), *SNAPSHOTS)
     source = node(port)
     source.mset({f"{{b}}{number}": "v" for number in range(KEYS)})
     source.save()
@@ -137,7 +138,7 @@ def follow_doctor(command_line: CommandLine, port: int, problem: str, command: s
 def test_replica_with_the_only_snapshot_is_removed_only_after_the_primary_has_saved(
     command_line: CommandLine, recovered: CommandLine
 ) -> None:
-    port = start(command_line, 1, 0)
+    port = start(command_line, 1, 0, *SNAPSHOTS)
     node(port).mset(DATA)
     command_line.succeed("add-node", "--replica-of", str(port))
     wait_until(lambda: node(port + 1).info()["rdb_last_successful_save"], "the snapshot after the full sync")
@@ -166,7 +167,7 @@ def test_missing_append_only_file_is_reported(command_line: CommandLine, recover
 
 
 def test_migrated_keys_are_on_the_disk_of_the_targets_replica(command_line: CommandLine) -> None:
-    port = start(command_line, 4, 1)
+    port = start(command_line, 4, 1, *SNAPSHOTS)
     node(port).set("{b}migrated", "v")
     command_line.succeed("move-slots", str(key_slot(b"b")), "--to", str(port + 1))
     assert b"{b}migrated" in dump_of(command_line, node(port + 1).info()["slave0"]["port"]).read_bytes()
@@ -185,7 +186,7 @@ def test_cluster_without_persistence_writes_no_data_files(command_line: CommandL
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("args", [(), pytest.param(AOF, marks=pytest.mark.extended)], ids=["default", "aof"])
+@pytest.mark.parametrize("args", [(), SNAPSHOTS], ids=["default", "snapshots"])
 @pytest.mark.parametrize("command", ["restore", "import"])
 def test_copied_keys_survive_a_power_failure_right_after_the_command(
     command_line: CommandLine, recovered: CommandLine, tmp_path: Path, command: str, args: tuple[str, ...]
@@ -210,7 +211,7 @@ def test_copied_keys_survive_a_power_failure_right_after_the_command(
 
 
 def test_restore_fails_if_a_replica_cannot_save(command_line: CommandLine, tmp_path: Path) -> None:
-    port = start(command_line, 2, 1)
+    port = start(command_line, 2, 1, *SNAPSHOTS)
     node(port).mset(DATA)
     command_line.succeed("backup", str(tmp_path / "backup"))
     dump_of(command_line, port + 1).mkdir()
