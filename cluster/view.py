@@ -12,7 +12,7 @@ from typing import Any, Self
 import attrs
 from attrs.validators import and_, ge, instance_of, le, lt
 
-from pycluster.cluster.map.shard_mode import Consistency
+from pycluster.cluster.shard_mode import Consistency
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normalized, first_overlap
 from pycluster.cluster.wire import LATER, wire_names
 from pycluster.runtime.bind import PORT_MAX

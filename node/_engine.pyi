@@ -686,12 +686,18 @@ class Engine:
         call, every replica can confirm writes. Raises `EngineError`.
         """
 
-    def set_remote_replicas(self, run_ids: Sequence[str], next: Sequence[str] | None = None) -> None:
+    def set_remote_replicas(
+        self, run_ids: Sequence[str], next: Sequence[str] | None = None, *, confirms_all_writes: bool = False
+    ) -> None:
         """Set the in-sync replicas on other hosts, one of which confirms a reply that waits for another host.
 
         If ``next`` is not empty, one of its replicas must confirm too. Empty sets release the waiting
-        replies, so call this only on a primary. Raises `EngineError`.
+        replies, so call this only on a primary. With ``confirms_all_writes``, the reply to every write waits.
+        Raises `EngineError`.
         """
+
+    def is_next_remote_set_confirmed(self) -> bool:
+        """Return whether the ``next`` set of `set_remote_replicas` is empty or has every answered write."""
 
     def is_confirmed_by(self, run_ids: Sequence[str]) -> bool:
         """Return whether ``ack-replicas`` of these incarnations have every write that was ever confirmed."""

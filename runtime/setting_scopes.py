@@ -4,6 +4,7 @@
 PER_PORT_SETTINGS = (
     "appendfsync",
     "appendonly",
+    "consistency",
     "coordination-memory-max",
     "eviction-protect",
     "item-size-max",
@@ -116,7 +117,7 @@ FAILOVER_SETTINGS = (
     "cluster-migration-barrier",
     "consistency",
 )
-"""The settings that each bus applies to all shards, so that a port cannot have its own value."""
+"""The settings that each bus reads at startup, which `CONFIG SET` at a port cannot change."""
 
 HOST_LINK_SETTINGS = (
     "tls-ca-cert-dir",

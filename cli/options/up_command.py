@@ -212,7 +212,7 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
         "--consistency",
         type=click.Choice(["eventual", "acknowledged"]),
         help="Reply to a write immediately (eventual), or after replicas have acknowledged it.  "
-        "[default: eventual]",
+        "[default: eventual; a Redis port waits for a replica on another host, if it has one]",
     ),
     click.option(
         "--ack-replicas",

@@ -7,8 +7,8 @@ within one host has no replica to wait for, and keeps eventual mode's faster fai
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.map.changes import ChangeShardMode
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
-from pycluster.cluster.map.shard_mode import HOST_MODE, Consistency, ShardMode
 from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode
 
 
 def mode_change(

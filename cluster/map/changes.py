@@ -19,7 +19,7 @@ from pycluster.cluster.map.cluster_map import (
     ShardRecord,
 )
 from pycluster.cluster.map.primary_change import PrimaryChange
-from pycluster.cluster.map.shard_mode import ShardMode
+from pycluster.cluster.shard_mode import ShardMode
 from pycluster.cluster.view import NodeId, ShardId
 
 

@@ -17,7 +17,7 @@ from attrs.validators import and_, instance_of, max_len, optional
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
 from pycluster.cluster.map.failover_log import NO_FAILOVER_LOG, FailoverLog
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
-from pycluster.cluster.map.shard_mode import HOST_MODE, Consistency, ShardMode, required_replicas
+from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode, required_replicas
 from pycluster.cluster.slots import SlotRange, are_normalized, first_overlap, is_subset
 from pycluster.cluster.view import (
     NODE_COUNT_MAX,

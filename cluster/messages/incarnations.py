@@ -3,11 +3,11 @@
 import attrs
 
 from pycluster.cluster.map.cluster_map import Incarnation, RunId
-from pycluster.cluster.map.shard_mode import ShardMode
 from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.replication_position import ReplicationPosition
+from pycluster.cluster.shard_mode import ShardMode
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id, is_host, is_port
 from pycluster.cluster.wire import LATER, wire_names

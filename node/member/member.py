@@ -65,6 +65,9 @@ class ShardState(Protocol):
     ) -> None:
         """Apply the primary and the in-sync set from the cluster map."""
 
+    def apply_record(self, record: NodeRecord, *, is_primary: bool) -> None:
+        """Apply the shard's mode and its in-sync replicas on other hosts from this node's record."""
+
     def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:
         """Record whether the node is this shard's primary or a replica."""
 
@@ -366,10 +369,10 @@ class Member:
             replica.run_id for replica in replicas if replica.is_in_sync and replica.run_id is not None
         ]
         self._shard_state.apply_shard_entry(me.entry_version, primary_run_id, in_sync_set)
+        self._shard_state.apply_record(me, is_primary=is_primary)
         # Order matters: a demoted node rejects writes before it starts replicating, and a promoted node stops
         # replicating before it accepts writes.
         if is_primary:
-            self._engine.set_remote_replicas(me.remote_in_sync)
             self._replication.become_primary()
         if topology != self._topology:
             self._set_topology(topology)

@@ -49,6 +49,10 @@ REDIRECT_QUIET_S = 0.1
 """After a switchover, the node keeps running until it has redirected no command for this long."""
 REDIRECT_TIMEOUT_S = 1.0
 """The limit of that wait, because some clients never update their slot table."""
+SET_EXIT_TIMEOUT_S = 0.5
+"""How long a replica waits to leave the in-sync set. Its bus may stop next, and writes would then wait for
+the node timeout.
+"""
 RETRY_DELAY_S = 0.1
 UNREADY_RETRY_DELAY_S = 0.5
 """Longer, because the coordinator maintains the in-sync set only between two switchovers."""
@@ -84,6 +88,13 @@ class ShardState(Protocol):
     @property
     def is_settled(self) -> bool:
         """Whether the shard's primary is determined."""
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether this node is a replica for which its primary's writes may wait."""
+
+    def set_stopping(self, is_stopping: bool) -> None:
+        """Report whether this replica is shutting down."""
 
 
 class ShutdownCoordinator:
@@ -232,6 +243,17 @@ class ShutdownCoordinator:
         else:
             await self.wait_for_stable_primary()
         return problem
+
+    async def leave_in_sync_set(self) -> None:
+        """Report that this replica is stopping, and wait briefly until its primary no longer waits for it."""
+        self._shard_state.set_stopping(True)
+        with trio.move_on_after(SET_EXIT_TIMEOUT_S):
+            while self._shard_state.is_awaited:
+                await self._shard_state.changed.wait()
+
+    def cancel_stop(self) -> None:
+        """Let this node join the in-sync set again."""
+        self._shard_state.set_stopping(False)
 
     async def wait_for_stable_primary(self) -> None:
         """Wait for any change of primary in progress to finish."""

@@ -67,6 +67,12 @@ class Cluster(Protocol):
         With ``wait_for_sync``, the node keeps serving while a replica syncs.
         """
 
+    async def leave_in_sync_set(self) -> None:
+        """Report that this replica is stopping, so that no write waits for it."""
+
+    def cancel_stop(self) -> None:
+        """Let this node join the in-sync set again."""
+
     async def wait_for_stable_primary(self) -> None:
         """Wait for any change of primary in progress to finish."""
 
@@ -137,14 +143,16 @@ class Shutdown:
             self._paused_offset = None
             handoff = await self._hand_off(request, may_switch_over=promotions < PROMOTIONS_MAX)
             if handoff is _HandoffResult.ABORTED:
-                return False
+                return self._keep_running()
+            if handoff is _HandoffResult.PRIMARY_ELSEWHERE and self._cluster is not None and not request.now:
+                await self._cluster.leave_in_sync_set()
             is_persisted = await self._persist(request, handoff)
             if not is_persisted and await self._other_primary_has_data(request):
                 is_persisted, handoff = True, _HandoffResult.PRIMARY_ELSEWHERE
             self.was_refused = not (is_persisted or request.force or self.may_exit.is_set())
             if self.was_refused:
                 self._engine.resume_writes("shutdown")
-                return False
+                return self._keep_running()
             if self._cluster is not None and not request.now:
                 await self._cluster.wait_for_stable_primary()
                 if handoff is _HandoffResult.PRIMARY_ELSEWHERE and self._is_primary:
@@ -158,6 +166,12 @@ class Shutdown:
             await self._final_rewrite.add_snapshot()
             self.may_exit.set()
         return True
+
+    def _keep_running(self) -> bool:
+        """Withdraw the shutdown from the cluster, and return the result of `begin`."""
+        if self._cluster is not None:
+            self._cluster.cancel_stop()
+        return False
 
     def exit_now(self) -> None:
         """Exit without waiting any longer."""

@@ -17,9 +17,10 @@ from pycluster.cluster.messages.incarnations import (
     ExportDirective,
     NodeDirective,
     ReplicationState,
+    SetProposal,
 )
 from pycluster.cluster.shard_kind import PersistenceDefault
-from pycluster.cluster.view import ShardId
+from pycluster.cluster.view import NodeRecord, ShardId
 from pycluster.node._engine import Engine
 from pycluster.node.persistence_default import is_cache_node, persistence_default
 from pycluster.node.process.turns import TurnNotifier
@@ -27,6 +28,7 @@ from pycluster.node.replication.backfill_monitor import BackfillMonitor
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.misconf import disk_delays, write_rejection_reason
 from pycluster.node.replication.reachability import ReachabilityProber
+from pycluster.node.replication.remote_set import RemoteSet, configured_mode
 from pycluster.node.replication.shard_persistence import ShardSaver, has_persistence
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
@@ -36,6 +38,7 @@ log = logging.getLogger(__name__)
 NO_FAILOVER_SETTING = "cluster-replica-no-failover"
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
+PROPOSAL_POLL_INTERVAL_S = 0.005
 PUBLISHER_PAUSE_TIMEOUT_S = 0.5
 """How long a switchover waits for the other nodes to pause their publishers. One of them may hang."""
 
@@ -93,6 +96,8 @@ class ShardState:
         self._candidate_version = 0
         self._pause_version = 0
         self._next_in_sync_set: tuple[RunId, ...] = ()
+        self._remote_set = RemoteSet(engine)
+        self._is_stopping = False
         self._directive: NodeDirective | None = None
         self._directive_received = trio.Event()
         self.reachability = ReachabilityProber()
@@ -130,6 +135,16 @@ class ShardState:
         """The node's shard. Empty before the first view."""
         return self._shard_id
 
+    @property
+    def is_awaited(self) -> bool:
+        """Whether this node is a replica for which its primary's writes may wait."""
+        return self._remote_set.is_awaited
+
+    def set_stopping(self, is_stopping: bool) -> None:
+        """Report whether this replica is shutting down, so that it leaves the in-sync set."""
+        self._is_stopping = is_stopping
+        self._notify_changed()
+
     def replication_state(self) -> ReplicationState | None:
         """Return the replication state to report to the bus, or None while files are loading."""
         if not self._is_loaded:
@@ -142,6 +157,7 @@ class ShardState:
         if self._origin.is_foreign or self.has_damaged_files:
             # The data is incomplete or from another shard, so report no replication position.
             return ReplicationState(
+                mode=configured_mode(self._engine),
                 fence_version=self._fence_version,
                 pause_version=self._pause_version,
                 entry_version=self._entry_version,
@@ -166,6 +182,10 @@ class ShardState:
             paused_keys_count=state["stored_keys"] if self._pause_version else None,
             needs_full_sync=state["needs_full_sync"],
             caught_up_set=self._next_in_sync_set,
+            mode=configured_mode(self._engine),
+            proposal=self._remote_set.proposal,
+            is_proposal_confirmed=self._remote_set.is_confirmed,
+            is_stopping=self._is_stopping,
             export=None if self._export is None else self._export.report(),
             entry_version=self._entry_version,
             write_error=write_rejection_reason(self._engine),
@@ -265,6 +285,10 @@ class ShardState:
         # is switched.
         self._notify_changed()
 
+    def apply_record(self, record: NodeRecord, *, is_primary: bool) -> None:
+        """Apply the shard's mode and its in-sync replicas on other hosts from this node's record."""
+        self._remote_set.apply_record(record, is_primary=is_primary)
+
     def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:
         """Record the node's shard and whether it is the primary. Data from any other shard becomes
         obsolete.
@@ -295,6 +319,8 @@ class ShardState:
             directive, self._directive = self._directive, None
             if directive is None:
                 continue
+            if directive.proposal is not None:
+                await self._confirm_proposal(directive.proposal)
             if directive.proposed_in_sync_set and directive.proposed_in_sync_set != self._next_in_sync_set:
                 await self._extend_in_sync_set(directive.proposed_in_sync_set)
             if (
@@ -338,6 +364,15 @@ class ShardState:
                 fence.keys_count,
             )
             self._engine.require_full_sync()
+
+    async def _confirm_proposal(self, proposal: SetProposal) -> None:
+        """Also wait for the proposed replicas, and return once one of them has every answered write."""
+        if self._remote_set.accept(proposal) and not self._remote_set.poll():
+            # The coordinator must learn of the proposal even if no replica confirms it, to withdraw it.
+            self._notify_changed()
+            while self._directive is None and not self._remote_set.poll():
+                with trio.move_on_after(PROPOSAL_POLL_INTERVAL_S):
+                    await self._directive_received.wait()
 
     async def _extend_in_sync_set(self, replicas: tuple[RunId, ...]) -> None:
         """Also require acknowledgements from these replicas, and wait until they have every previously

@@ -24,7 +24,7 @@ DESCRIPTIONS: Final = {
     "secret": "The settings whose values are never shown.",
     "backed-up": "The settings that a backup from a server's URL stores.",
     "cumulative": "The settings whose repeated lines accumulate. For all others, the last line wins.",
-    "failover": "The settings that each bus applies to all shards, so that a port cannot have its own value.",
+    "failover": "The settings that each bus reads at startup, which `CONFIG SET` at a port cannot change.",
     "host-link": "The settings that also configure TLS between hosts.",
     "multi-value": "The settings that take multiple values. All others take exactly one.",
     "password": "The settings that can also be read from a file: ``--NAME-file FILE``.",

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 import attrs
 
 from pycluster.cluster.shard_kind import is_cache
+from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING, Consistency
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, is_redis_shard, received_facts
@@ -38,7 +39,14 @@ _MIB = 1 << 20
 def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
     """Return the settings of a plain port's nodes, or of the sharded nodes if `plain_port` is 0."""
     share = maxmemory_share(config, plain_port) if config.cache else ""
-    return with_persistence_default(_stated_settings(config, plain_port, share), config.defaulted, plain_port)
+    stated = _stated_settings(config, plain_port, share)
+    settings = with_persistence_default(stated, config.defaulted, plain_port)
+    is_redis_store = is_redis_shard(config, plain_port) and not is_cache(settings.values)
+    if config.has_shard_defaults and is_redis_store and "consistency" not in settings.values:
+        return settings.overridden(
+            Source.DEFAULT, {CONSISTENCY_DEFAULT_SETTING: Consistency.REPLICATED.value}
+        )
+    return settings
 
 
 def settings_without_shares(config: ClusterConfig, plain_port: int) -> Resolved:

@@ -12,7 +12,7 @@ import trio
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
-from pycluster.cluster.map.shard_mode import required_replicas
+from pycluster.cluster.shard_mode import required_replicas
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields

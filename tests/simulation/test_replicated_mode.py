@@ -25,7 +25,7 @@ from simulation.zone_world import kill_zone, start_zoned_cluster
 from pycluster.cluster.controller import in_sync_set
 from pycluster.cluster.map.changes import ChangeInSyncSet
 from pycluster.cluster.map.cluster_map import ShardRecord
-from pycluster.cluster.map.shard_mode import HOST_MODE, Consistency, ShardMode
+from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode
 
 AT_ONCE_MS = 150
 """The time for a report, a handshake, a commit and the next write."""

@@ -16,9 +16,9 @@ from simulation.streams import ReplicationStreams
 from pycluster.cluster.consensus.persistent_state import initial_state
 from pycluster.cluster.controller.switchover import Switchover
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord
-from pycluster.cluster.map.shard_mode import Consistency, ShardMode
 from pycluster.cluster.messages.incarnations import CleanShutdown
 from pycluster.cluster.rules import FailoverRules
+from pycluster.cluster.shard_mode import Consistency, ShardMode
 from pycluster.cluster.view import NodeId, ShardId
 
 NODE_TIMEOUT_MS = 2_000

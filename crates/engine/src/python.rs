@@ -448,13 +448,23 @@ impl Engine {
         self.core().set_in_sync_replicas(copies).map_err(to_py_err)
     }
 
-    #[pyo3(signature = (run_ids, next = None))]
-    fn set_remote_replicas(&mut self, run_ids: Vec<String>, next: Option<Vec<String>>) -> PyResult<()> {
+    #[pyo3(signature = (run_ids, next = None, *, confirms_all_writes = false))]
+    fn set_remote_replicas(
+        &mut self,
+        run_ids: Vec<String>,
+        next: Option<Vec<String>>,
+        confirms_all_writes: bool,
+    ) -> PyResult<()> {
         let replicas = RemoteReplicas {
             committed: replication::run_ids(run_ids),
             next: replication::run_ids(next.unwrap_or_default()),
+            confirms_all_writes,
         };
         self.core().set_remote_replicas(replicas).map_err(to_py_err)
+    }
+
+    fn is_next_remote_set_confirmed(&mut self) -> bool {
+        self.core().is_next_remote_set_confirmed()
     }
 
     fn is_confirmed_by(&mut self, run_ids: Vec<String>) -> bool {

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
+from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING, Consistency
 from pycluster.node.proxy.spec import effective_timeout_ms
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
@@ -23,7 +24,21 @@ def describe_weaker_guarantees(before: ClusterConfig, after: ClusterConfig) -> l
     if after.ack_replicas < before.ack_replicas:
         counts = f"{after.ack_replicas} of the replicas instead of {before.ack_replicas}"
         warnings.append(f"lower consistency: writes will wait for {counts}, so a failover can lose more")
+    else:
+        warnings += (
+            f"lower consistency for port {port}: a failover can lose more writes"
+            for port in sorted({*before.plain_ports} & {*after.plain_ports} - after.closing_ports)
+            if _consistency_rank(after, port) < _consistency_rank(before, port)
+        )
     return warnings
+
+
+def _consistency_rank(config: ClusterConfig, port: int) -> int:
+    values = shard_settings(config, port).values
+    if values.get("consistency", "").lower() == Consistency.ACKNOWLEDGED.value:
+        return 2
+    # Replicated mode has no effect on a single host.
+    return int(CONSISTENCY_DEFAULT_SETTING in values and bool(config.bus_port))
 
 
 def _durability_risks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:

@@ -108,6 +108,8 @@ class UpOptions:
         port = PORT_DEFAULT if self.port is None else self.port
         check_port_range(port, nodes)
         _check_consistency(self.settings, None if self.hosts.bus_port else replicas, up_options=self.settings)
+        for overrides in () if self.hosts.bus_port else self.port_settings.values():
+            _check_consistency({**self.settings, **overrides}, replicas, up_options=overrides)
         # Automatic placement adds the missing replicas on the hosts that join.
         awaits_hosts = self.placement.is_auto and bool(self.hosts.bus_port)
         local_replicas = replicas

@@ -58,6 +58,8 @@ class FakeShardState:
         self.entries.append((entry_version, primary_run_id))
         self.in_sync_sets.append(list(in_sync_set))
 
+    def apply_record(self, record: object, *, is_primary: bool) -> None: ...
+
     def handle_role(self, shard_id: str, *, is_primary: bool) -> None:
         self.roles.append((shard_id, is_primary))
 

@@ -13,6 +13,7 @@ from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.delays import Delays
 from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationState
 from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS, ReplicationPosition
+from pycluster.cluster.shard_mode import Consistency, ShardMode
 from pycluster.node import _engine
 from pycluster.node.process.loading import StoredData
 from pycluster.node.process.turns import TurnNotifier
@@ -22,6 +23,7 @@ from pycluster.runtime import clock
 
 SHARD, OTHER_SHARD = "5" * 40, "6" * 40
 PRIMARY_RUN_ID, REPLICA_RUN_ID = "f" * 40, "a" * 40
+MODE = ShardMode(consistency=Consistency.EVENTUAL, fsync_always=False)
 MEMORY_INFO = {"maxmemory": "0", "used_memory": "1000", "mem_not_counted_for_evict": "0"}
 
 
@@ -38,6 +40,9 @@ class FakeEngine(EngineStandIn):
             "persistence-default": "none",
             "eviction-protect": "",
             "appendonly": "no",
+            "appendfsync": "everysec",
+            "consistency": "eventual",
+            "consistency-default": "eventual",
             "maxmemory-policy": "noeviction",
             "stop-writes-on-bgsave-error": "yes",
             NO_FAILOVER_SETTING: "no",
@@ -136,7 +141,7 @@ def test_data_from_a_previous_shard_is_not_reported_until_resync(tmp_path: Path)
     node.sync()
     assert (node.report().keys_count, node.report().upstream_run_id) == (3, PRIMARY_RUN_ID)
     node.assign(OTHER_SHARD)
-    assert node.report() == ReplicationState(entry_version=1)
+    assert node.report() == ReplicationState(mode=MODE, entry_version=1)
     node.sync()
     assert (node.report().keys_count, node.report().upstream_run_id) == (3, PRIMARY_RUN_ID)
 
@@ -148,9 +153,9 @@ def test_files_written_before_a_move_are_not_reported_after_a_restart(
     node = NodeHarness(tmp_path, 500)
     for shard_id in (SHARD, OTHER_SHARD):
         node.assign(shard_id)
-    assert NodeHarness(tmp_path, 900).report() == ReplicationState()
+    assert NodeHarness(tmp_path, 900).report() == ReplicationState(mode=MODE)
     node.sync()
-    assert NodeHarness(tmp_path, 900).report() == ReplicationState()
+    assert NodeHarness(tmp_path, 900).report() == ReplicationState(mode=MODE)
     assert NodeHarness(tmp_path, 1_100).report().keys_count == 3
 
 
@@ -162,7 +167,7 @@ def test_on_disk_data_is_reported_only_for_its_own_shard(tmp_path: Path) -> None
     assert node.engine.shard_id == OTHER_SHARD
     late_ms = 1 << 50
     # The time at which the files were written is irrelevant.
-    assert NodeHarness(tmp_path, late_ms, shard_id=SHARD).report() == ReplicationState()
+    assert NodeHarness(tmp_path, late_ms, shard_id=SHARD).report() == ReplicationState(mode=MODE)
     assert NodeHarness(tmp_path, 1, shard_id=OTHER_SHARD).report().keys_count == 3
     # An operator has copied in a snapshot from another cluster.
     other = NodeHarness(tmp_path, 1, saved_shard_id=OTHER_SHARD, shard_id="7" * 40)
@@ -170,14 +175,14 @@ def test_on_disk_data_is_reported_only_for_its_own_shard(tmp_path: Path) -> None
     assert other.report().keys_count == 3
     moved_back = NodeHarness(tmp_path, 1, saved_shard_id=OTHER_SHARD, shard_id=OTHER_SHARD)
     moved_back.assign(SHARD)
-    assert moved_back.report() == ReplicationState(entry_version=1)
+    assert moved_back.report() == ReplicationState(mode=MODE, entry_version=1)
     assert NodeHarness(tmp_path, 1, shard_id=SHARD).report().keys_count == 3
 
 
 def test_node_moved_while_down_reports_no_data_for_its_new_shard(tmp_path: Path) -> None:
     node = NodeHarness(tmp_path, 1, saved_shard_id=SHARD)
     node.assign(OTHER_SHARD)
-    assert node.report() == ReplicationState(entry_version=1)
+    assert node.report() == ReplicationState(mode=MODE, entry_version=1)
     node.sync()
     assert node.report().keys_count == 3
 
@@ -188,7 +193,7 @@ def test_move_needs_no_disk_and_is_detected_after_a_crash(tmp_path: Path) -> Non
     assert not any(tmp_path.iterdir())
     restarted = NodeHarness(tmp_path, 1, saved_shard_id=SHARD, shard_id=SHARD)
     restarted.assign(OTHER_SHARD)
-    assert restarted.report() == ReplicationState(entry_version=1)
+    assert restarted.report() == ReplicationState(mode=MODE, entry_version=1)
 
 
 def test_origin_file_is_not_written_for_an_unmoved_node(

@@ -71,6 +71,7 @@ class FakeCluster:
     problem: str = "no replica is up to date"
     is_cluster_stopping: bool = False
     has_primary: bool = True
+    is_stopping: bool = False
     restart_file_name: str | None = "restart.rdb"
     has_damaged_files: bool = False
     cache_file_name: str | None = None
@@ -81,6 +82,12 @@ class FakeCluster:
         if not self.problem:
             self.engine.role = "replica"
         return self.problem
+
+    async def leave_in_sync_set(self) -> None:
+        self.is_stopping = True
+
+    def cancel_stop(self) -> None:
+        self.is_stopping = False
 
     async def wait_for_stable_primary(self) -> None:
         self.on_settle()
@@ -239,3 +246,11 @@ def test_loading_node_does_not_overwrite_its_files() -> None:
     engine = FakeEngine(is_loading=True, settings={"save": "3600 1"})
     assert shut_down(engine, FakeCluster(engine))
     assert engine.saved == []
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_stopping_replica_leaves_the_in_sync_set_unless_it_keeps_running(is_full: bool) -> None:
+    engine = FakeEngine(role="replica", is_full=is_full)
+    cluster = FakeCluster(engine)
+    assert shut_down(engine, cluster, ShutdownRequest(save=True)) is not is_full
+    assert cluster.is_stopping is not is_full

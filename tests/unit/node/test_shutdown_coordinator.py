@@ -50,6 +50,8 @@ class FakeShard(EngineStandIn):
     has_settings_at_s: float = 0
     demoted_at_s: float = inf
     is_settled: bool = True
+    is_awaited: bool = False
+    is_stopping: bool = False
     states: list[str] = attrs.field(factory=list)
     changed: trio.Event = attrs.field(factory=trio.Event)
     started_s: float = attrs.field(factory=trio.current_time)
@@ -72,6 +74,9 @@ class FakeShard(EngineStandIn):
         assert sections == ("errorstats",)
         redirects = round(min(self.now_s, self.redirects_until_s) * 1_000)
         return {"errorstat_MOVED": f"count={redirects}"} if redirects else {}
+
+    def set_stopping(self, is_stopping: bool) -> None:
+        self.is_stopping = is_stopping
 
     def set_failover_state(self, state: str) -> None:
         self.states.append(state)

@@ -84,13 +84,25 @@ impl Engine {
     /// The engine is closed.
     pub fn set_remote_replicas(&mut self, replicas: RemoteReplicas) -> Result<(), EngineError> {
         self.ensure_open()?;
-        let replication = &mut self.core.server.replication;
-        if replication.remote != replicas {
+        let Core { keyspace, server, .. } = &mut self.core;
+        if server.replication.remote != replicas {
+            if replicas.confirms_all_writes && !replicas.is_empty() {
+                // Only the writes in the stream wait, and the replicas may not have connected yet.
+                server.create_backlog(keyspace);
+            }
+            let replication = &mut server.replication;
+            replication.next_remote_since_offset = server.stream.log.end();
+            replication.acknowledgement_wanted |= replicas.confirms_all_writes && !replicas.next.is_empty();
             replication.remote = replicas;
             replication.acks_changed = true;
             self.reactor.waker().wake();
         }
         Ok(())
+    }
+
+    /// Returns whether the `next` set of [`Engine::set_remote_replicas`] has every answered write.
+    pub fn is_next_remote_set_confirmed(&self) -> bool {
+        self.core.server.replication.is_next_remote_set_confirmed(&self.core.server.clients)
     }
 
     /// Returns whether enough of the replicas with these run ids have every confirmed write.

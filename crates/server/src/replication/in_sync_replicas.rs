@@ -22,6 +22,8 @@ pub struct RemoteReplicas {
     pub committed: Vec<Vec<u8>>,
     /// The set that will replace `committed`. Until then, each set that is not empty must confirm a write.
     pub next: Vec<Vec<u8>>,
+    /// Replicated mode: every write waits for these replicas, not only a script that requests it.
+    pub confirms_all_writes: bool,
 }
 
 impl RemoteReplicas {
@@ -79,6 +81,14 @@ impl Replication {
         let sets = [&self.remote.committed, &self.remote.next].into_iter().filter(|set| !set.is_empty());
         let highest = sets.map(|set| acknowledged_offsets(self, clients, Some(set)).max().unwrap_or(0));
         highest.min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether the proposed replicas on other hosts have every write that was answered without them.
+    pub fn is_next_remote_set_confirmed(&self, clients: &Clients) -> bool {
+        let next = &self.remote.next;
+        next.is_empty()
+            || acknowledged_offsets(self, clients, Some(next))
+                .any(|offset| offset >= self.next_remote_since_offset)
     }
 
     /// Returns whether every in-sync replica has acknowledged the stream up to `offset`.

@@ -68,6 +68,8 @@ pub struct Replication {
     /// The replicas whose acknowledgements confirm writes.
     pub in_sync: InSyncReplicas,
     pub remote: RemoteReplicas,
+    /// The stream offset since which replies wait for `remote.next`.
+    pub next_remote_since_offset: u64,
     /// The stream offset at which `copies` was set. Earlier primaries may have confirmed everything up to it.
     pub in_sync_since_offset: u64,
     /// Clients blocked in WAIT or WAITAOF.
@@ -119,6 +121,7 @@ impl Replication {
             progress: ReplicaProgress::default(),
             in_sync: InSyncReplicas::default(),
             remote: RemoteReplicas::default(),
+            next_remote_since_offset: 0,
             in_sync_since_offset: 0,
             waits: ReplicaWaits::default(),
             no_replicas_since_us: 0,

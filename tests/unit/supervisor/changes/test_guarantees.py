@@ -45,3 +45,11 @@ def test_node_timeout_does_not_disconnect_a_port_with_its_own_timeout() -> None:
     before = UpOptions(ports=ports, settings={"tls-cert-file": "server.crt"}).new_config()
     [warning] = describe_tls_disconnects(before, before.with_settings({"cluster-node-timeout": "30000"}))
     assert "port 6379" in warning
+
+
+def test_lower_consistency_of_one_port_warns() -> None:
+    weak = UpOptions(ports=(Port(6379, "redis"),)).new_config()
+    strong = weak.with_port_settings({6379: {"consistency": "acknowledged"}})
+    [warning] = describe_weaker_guarantees(strong, weak)
+    assert "lower consistency for port 6379" in warning
+    assert describe_weaker_guarantees(weak, strong) == []

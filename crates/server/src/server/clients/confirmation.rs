@@ -41,6 +41,7 @@ impl Server {
     ) {
         let offset = std::mem::take(&mut session.revealed_offset);
         let mut durability = self.durability_of(session);
+        durability.on_other_host &= !has_run_read(session);
         durability.on_other_host |= std::mem::take(&mut session.awaits_remote_replica);
         if offset == UNASSIGNED_OFFSET && (durability.replicas == 0 || reply.is_none()) {
             session.unconfirmed_writes.record_write();
@@ -112,10 +113,19 @@ impl Server {
         !self.durability_of(session).is_none()
     }
 
-    /// Returns whether a write would wait for the disk, before it runs or before its reply.
+    /// Returns whether a write would wait for the disk or for another host, before it runs or before its reply.
     #[inline]
     pub fn writes_wait_for_disk(&self) -> bool {
-        self.waiting.pauses.writes.contains(WritePause::DISK) || self.persistence.aof.defers_replies()
+        self.waiting.pauses.writes.contains(WritePause::DISK)
+            || self.persistence.aof.defers_replies()
+            || self.writes_wait_for_other_host()
+    }
+
+    /// Returns whether the shard is in replicated mode, and this primary has a replica to wait for.
+    #[inline]
+    fn writes_wait_for_other_host(&self) -> bool {
+        let remote = &self.replication.remote;
+        remote.confirms_all_writes && !remote.is_empty() && !self.replication.is_replica()
     }
 
     /// Returns whether the reply to the request that has just run would be deferred until an fsync.
@@ -240,7 +250,11 @@ impl Server {
     pub(super) fn configured_durability(&self) -> Durability {
         let replicas =
             if self.defers_read_replies() { self.config.replication.ack_replicas as u8 } else { 0 };
-        Durability { replicas, on_other_host: false, on_disk: self.persistence.aof.defers_replies() }
+        Durability {
+            replicas,
+            on_other_host: self.writes_wait_for_other_host(),
+            on_disk: self.persistence.aof.defers_replies(),
+        }
     }
 
     /// Returns the durability required by the settings or by the client (`CLIENT CONSISTENCY`).
@@ -248,8 +262,16 @@ impl Server {
     fn durability_of(&self, session: &Session) -> Durability {
         let configured = self.configured_durability();
         match session.ack_replicas {
-            Some(replicas) if !self.replication.is_replica() => Durability { replicas, ..configured },
+            Some(replicas) if !self.replication.is_replica() => {
+                Durability { replicas, on_other_host: configured.on_other_host && replicas > 0, ..configured }
+            }
             _ => configured,
         }
     }
+}
+
+/// Returns whether the client's last command is a read. Its side effects, such as an expiry, need no replica.
+#[inline]
+fn has_run_read(session: &Session) -> bool {
+    session.last_command.is_some_and(|spec| spec.flags.contains(Flags::READONLY))
 }

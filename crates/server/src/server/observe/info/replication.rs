@@ -56,6 +56,9 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     if server.defers_read_replies() {
         fields.add("confirmed_repl_offset", server.confirmed_offset());
     }
+    if replication.remote.confirms_all_writes && !replication.is_replica() {
+        fields.add("confirming_replicas", replication.remote.committed.len());
+    }
     fields.add("second_repl_offset", second.map_or(-1, |second| second.end as i64));
     fields.add("repl_backlog_active", u8::from(replication.has_backlog));
     fields.add("repl_backlog_size", server.config.backlog_bytes());
