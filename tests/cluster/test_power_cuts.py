@@ -228,7 +228,7 @@ def test_keys_of_migrated_slots_in_an_old_snapshot_cause_no_eviction(
     command_line: CommandLine, recovered: CommandLine
 ) -> None:
     port = find_free_port_range(2)
-    options = ("--nodes", "2", "--replicas", "0", "--maxmemory-policy", "allkeys-lru")
+    options = ("--nodes", "2", "--replicas", "0", "--maxmemory-policy", "allkeys-lru", *SNAPSHOTS)
     command_line.succeed("up", "--detach", "--port", str(port), *options)
     source, value = node(port), "v" * 100_000
     assert max(key_slot(b"b"), key_slot(b"c")) < 8192

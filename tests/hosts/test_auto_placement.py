@@ -66,7 +66,7 @@ def test_cluster_grows_and_shrinks_without_a_client_error(hosts: tuple[Host, ...
     check()
 
 
-@pytest.mark.parametrize("options", [(), ("--appendonly", "yes", "--save", "")], ids=["default", "aof"])
+@pytest.mark.parametrize("options", [(), ("--appendonly", "no")], ids=["default", "snapshots"])
 def test_keys_survive_a_power_failure_right_after_their_host_was_replaced(
     hosts: tuple[Host, ...], options: tuple[str, ...]
 ) -> None:

@@ -1,6 +1,7 @@
 """The procedure "Remove a lost host" of `docs/guides/hosts.md`, and the advice that leads to it."""
 
 import re
+import shutil
 
 import pytest
 from hosts.machines import Host, running_witness, wait_for_replicas, wait_for_voters
@@ -94,8 +95,8 @@ def test_slots_of_a_replica_that_restarted_empty_are_restored(runbook: Runbook) 
     runbook.run(first, f"pycluster backup {second.folder}/monday")
     for host in (first, second):
         host.power_cut()
-    for file in second.cli.path.glob("nodes/*/dump.rdb"):
-        file.unlink()
+    for folder in second.cli.path.glob("nodes/*/appendonlydir"):
+        shutil.rmtree(folder)
     second.cli.run("up", "--detach")
     output = runbook.run(second, f"pycluster recover --lost {first.machine.address} --yes")
     assert "0-16383: the data is lost" in output
@@ -115,8 +116,6 @@ def test_slots_of_an_empty_replica_that_a_quorum_promoted_are_restored(runbook: 
         runbook.run(first, f"pycluster backup {second.folder}/monday")
         for host in (second, first):
             host.power_cut()
-        for file in second.cli.path.glob("nodes/*/dump.rdb"):
-            file.unlink()
         second.cli.run("up", "--detach")
         second.set_once_writable("newer", "value")
         wait_for_report(second.cli, "status", lambda text: "0-16383 has lost any keys that it had" in text)

@@ -30,7 +30,7 @@ def test_replica_that_was_down_does_not_restore_obsolete_data(
         first.cli.succeed("up", "--detach", *options)
         first.set_once_writable("other", "value")
         assert first.get("key") is None
-        assert list(second.cli.path.glob("nodes/*/dump.rdb.obsolete-*"))
+        assert list(second.cli.path.glob("nodes/*/*.obsolete-*"))
 
 
 @pytest.mark.extended
