@@ -70,11 +70,12 @@ class LargeValueWriter:
         self._limit: RequestLimit | None = None
 
     def restore(
-        self, key: bytes, ttl_ms: int, payload: Payload, flags: Sequence[bytes]
+        self, key: bytes, ttl_ms: int, payload: Payload, flags: Sequence[bytes], script: str | None = None
     ) -> RequestSteps[object | None]:
         """Restore a value in chunks, and return the reply or error that RESTORE would return.
 
-        Returns None, without a change, if the caller should send one RESTORE instead.
+        Returns None, without a change, if the caller should send one RESTORE instead. If `script` is given,
+        it runs the final command, and receives the command's name and the arguments that follow `key`.
         """
         limit = yield from self.request_limit(key)
         safe_bytes = limit.size_bytes if limit.is_known else ALWAYS_ACCEPTED_BYTES
@@ -84,7 +85,7 @@ class LargeValueWriter:
         if size_bytes <= min(safe_bytes, MEMORY_BYTES_MAX):
             return None
         for _attempt in range(ATTEMPTS_MAX):
-            reply = yield from self._upload(key, ttl_ms, payload, flags)
+            reply = yield from self._upload(key, ttl_ms, payload, flags, script)
             if not (isinstance(reply, ResponseError) and reply.code == "NOCHUNK"):
                 break
         if not isinstance(reply, Exception) and len(payload) > MEMORY_BYTES_MAX:
@@ -111,7 +112,7 @@ class LargeValueWriter:
         return self._limit
 
     def _upload(
-        self, key: bytes, ttl_ms: int, payload: Payload, flags: Sequence[bytes]
+        self, key: bytes, ttl_ms: int, payload: Payload, flags: Sequence[bytes], script: str | None
     ) -> RequestSteps[object]:
         buffer = buffer_key(key)
         # If this fails, the buffer expires, and the checksum protects against stale chunks.
@@ -130,7 +131,8 @@ class LargeValueWriter:
             if isinstance(reply, Exception):
                 break
         else:
-            args = (b"RESTOREFROM", key, b"%d" % ttl_ms, buffer, *flags)
+            head = (b"EVAL", script, 2, key, buffer, b"RESTOREFROM") if script else (b"RESTOREFROM", key)
+            args = (*head, b"%d" % ttl_ms, buffer, *flags)
             # As a write, it gets an idempotency token. The client then retries the NOACK of a replica that is
             # still decoding.
             reply = yield Request(args, key, Access.WRITE), _decode_timeout_s(payload)

@@ -16,6 +16,7 @@ from pycluster.client.patterns import Cache, Change, Lock, SemanticCache, Spread
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 from pycluster.transfer.backup.restore_run import DELETED_KEYS_NOTE
+from pycluster.transfer.snapshot_keys import MEMORY_BYTES_MAX
 
 TTL_S = 3_600
 TOKEN = "0123456789abcdef"
@@ -165,12 +166,15 @@ def test_empty_cluster_gets_the_locks_of_the_backup(
         assert not client.lock("plain-held").acquire(blocking=False)
 
 
+@pytest.mark.parametrize("size_bytes", [10, MEMORY_BYTES_MAX], ids=["small", "chunked"])
+@pytest.mark.gate_cases("small")
 def test_restored_journal_is_not_written_over_newer_rows(
-    cluster: LocalCluster, client: Any, tmp_path: Path
+    cluster: LocalCluster, client: Any, tmp_path: Path, size_bytes: int
 ) -> None:
     written: list[Change] = []
     users = WriteBehind(Cache(client), "users", written.extend, ttl=TTL_S, interval=0)
-    users.set("user:7", "old")
+    old = random.randbytes(size_bytes).hex()
+    users.set("user:7", old)
     client.xadd("journal:audit", {"event": "login"})
     run(cluster, "backup", tmp_path / "backup")
     with users:
@@ -179,7 +183,7 @@ def test_restored_journal_is_not_written_over_newer_rows(
     with users:
         restore(cluster, tmp_path / "backup", "--replace")
     assert not written
-    assert [change.value for change in users.recovered()] == ["old"]
+    assert [change.value for change in users.recovered()] == [old]
     assert client.xinfo_groups("journal:audit") == []
 
 

@@ -54,24 +54,23 @@ MEMORY_TOLERANCE = 1.05
 """A restore may exceed `maxmemory` by this factor. A server's overhead varies, so the keys of a full server
 would otherwise not fit in a target of the same size.
 """
-_MARK_JOURNAL = f"""
-local is_named = KEYS[1]:find('journal:', 1, true) and redis.call('TYPE', KEYS[1]).ok == 'stream'
-local first = is_named and redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 1)[1]
+_RESTORE_AND_MARK = f"""
+local reply = redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, 2))
+local is_named = not reply.err and KEYS[1]:find('journal:', 1, true)
+local first = is_named and redis.call('TYPE', KEYS[1]).ok == 'stream'
+    and redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 1)[1]
 if first and #first[2] == 4 and first[2][1] == 'k' and first[2][3] == 'v' then
     redis.call('XGROUP', 'DESTROY', KEYS[1], '{RECOVERY_GROUP}')
     redis.call('XGROUP', 'CREATE', KEYS[1], '{RECOVERY_GROUP}', '$')
 end
-return {{ok = 'OK'}}"""
-"""Marks the entries of a write-behind journal, whose rows may have changed since the backup."""
-_RESTORE_AND_MARK = f"""
-local reply = redis.pcall('RESTORE', KEYS[1], unpack(ARGV))
-if reply.err then return reply end
-{_MARK_JOURNAL}"""
-"""Restores atomically with the mark, because a writer may be waiting for the journal."""
+return reply"""
+"""Runs the command `ARGV[1]`, and marks the entries of a write-behind journal, whose rows may have changed
+since the backup. Both steps must be atomic, because a writer may be waiting for the journal.
+"""
 _RESTORE_WITH_TOLERANCE = f"""#!lua flags=allow-oom
 local info = redis.call('INFO', 'memory')
 local function field(name) return tonumber(info:match('\\n' .. name .. ':(%d+)')) end
-local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[2]
+local needed = field('used_memory') - field('mem_not_counted_for_evict') + #ARGV[3]
 needed = needed - (tonumber(redis.pcall('MEMORY', 'USAGE', KEYS[1], 'SAMPLES', 0)) or 0)
 if needed > field('maxmemory') * {MEMORY_TOLERANCE} then return false end
 {_RESTORE_AND_MARK}"""
@@ -370,10 +369,11 @@ class _PartWorker:
             reply = None
             if len(key) + len(payload) > ALWAYS_ACCEPTED_BYTES:
                 self.counts.unconfirmed += 1
-                reply = run_requests(client, writer.restore(key, expiry_ms or 0, payload, self._flags))
+                script = _RESTORE_AND_MARK if may_be_journal(key, head_of(payload)) else None
+                reply = run_requests(
+                    client, writer.restore(key, expiry_ms or 0, payload, self._flags, script)
+                )
                 self.counts.unconfirmed -= not _is_outcome_unknown(reply)
-                if reply and not isinstance(reply, Exception) and may_be_journal(key, head_of(payload)):
-                    client.run(Request((b"EVAL", _MARK_JOURNAL, 1, key), key, Access.IDEMPOTENT))
             if reply is None:
                 yield database, key, expiry_ms, payload[:]
             elif error := self._record_outcome(key, reply):
@@ -406,15 +406,18 @@ class _PartWorker:
         ]
         for args in calls:
             # Safe to retry: a second RESTORE keeps or replaces the key that the first RESTORE wrote.
-            command = (b"EVAL", _RESTORE_AND_MARK, 1) if may_be_journal(args[0], args[2]) else (b"RESTORE",)
-            pipeline.run(Request((*command, *args), args[0], Access.IDEMPOTENT))
+            key = args[0]
+            is_marked = may_be_journal(key, args[2])
+            start = (b"EVAL", _RESTORE_AND_MARK, 1, key, b"RESTORE") if is_marked else (b"RESTORE", key)
+            pipeline.run(Request((*start, *args[1:]), key, Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
         replies = list(pipeline.execute())
         if full := [index for index, reply in enumerate(replies) if isinstance(reply, OutOfMemoryError)]:
             for index in full:
-                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE.encode(), b"1", *calls[index])
-                pipeline.run(Request(script_call, calls[index][0], Access.IDEMPOTENT))
+                key, *rest = calls[index]
+                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE, 1, key, b"RESTORE", *rest)
+                pipeline.run(Request(script_call, key, Access.IDEMPOTENT))
             for index, reply in zip(full, pipeline.execute(), strict=True):
                 # If the target denies scripts, the memory error remains the cause to report.
                 if reply and (not isinstance(reply, ResponseError) or reply.code in ("BUSYKEY", "NOACK")):
