@@ -1,0 +1,88 @@
+"""With the default persistence, a cache has its current data after a stop, and none after a crash."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import redis
+from support.cluster_state import wait_in_sync
+from support.command_line import CommandLine
+from support.crashes import crash_host
+
+Up = Callable[..., int]
+CACHE = ("--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru")
+
+
+def run(cli: CommandLine, *args: str) -> str:
+    return cli.succeed("cli", "--raw", *args).strip()
+
+
+def connect(port: int) -> Any:
+    return redis.Redis(port=port, decode_responses=True)
+
+
+def snapshots(cli: CommandLine) -> list[str]:
+    return [path.name for path in cli.path.glob("nodes/*/*.rdb*")]
+
+
+def test_cache_survives_a_stop_and_its_snapshots_never_outlive_a_write(
+    up: Up, command_line: CommandLine
+) -> None:
+    up(*CACHE, nodes=2, replicas=1)
+    run(command_line, "SET", "session", "logged in")
+    command_line.succeed("down")
+    saved = {path: path.read_bytes() for path in command_line.path.glob("nodes/*/*.rdb")}
+    assert [path.name for path in saved] == ["shutdown.rdb"] * 2
+    command_line.succeed("up", "--detach")
+    assert run(command_line, "GETDEL", "session") == "logged in"
+    assert not snapshots(command_line)
+    crash_host(command_line)
+    # A power cut can undo the deletion of the files, and a stopped replica keeps its file.
+    for path, content in saved.items():
+        path.write_bytes(content)
+    command_line.succeed("up", "--detach")
+    assert run(command_line, "DBSIZE") == "0"
+    assert not snapshots(command_line)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_crash_after_a_rolling_restart_revives_nothing(
+    up: Up, command_line: CommandLine, replicas: int
+) -> None:
+    up(*CACHE, nodes=1 + replicas, replicas=replicas)
+    run(command_line, "SET", "session", "logged in")
+    command_line.succeed("restart", "--rolling")
+    wait_in_sync(command_line.path)
+    assert run(command_line, "GETDEL", "session") == "logged in"
+    crash_host(command_line)
+    command_line.succeed("up", "--detach")
+    assert run(command_line, "DBSIZE") == "0"
+
+
+@pytest.mark.extended
+def test_snapshot_of_a_users_save_is_loaded_after_a_crash(up: Up, command_line: CommandLine) -> None:
+    port = up(*CACHE, nodes=1)
+    connect(port).set("key", "saved")
+    connect(port).save()
+    connect(port).set("key", "current")
+    command_line.succeed("down")
+    command_line.succeed("up", "--detach")
+    assert connect(port).get("key") == "current"
+    crash_host(command_line)
+    command_line.succeed("up", "--detach")
+    assert connect(port).get("key") == "saved"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_damaged_snapshot_does_not_keep_a_cache_down(
+    up: Up, command_line: CommandLine, replicas: int
+) -> None:
+    port = up(*CACHE, nodes=1 + replicas, replicas=replicas)
+    connect(port).set("key", "value")
+    command_line.succeed("down")
+    snapshot = command_line.path / "nodes" / str(port) / "shutdown.rdb"
+    snapshot.write_bytes(snapshot.read_bytes()[:-20])
+    command_line.succeed("up", "--detach")
+    assert run(command_line, "DBSIZE") == str(replicas)
