@@ -88,6 +88,8 @@ class Failover:
         """Live in-sync replicas that have been unresponsive since the primary failed, and have not reported
         yet.
         """
+        self._damaged: frozenset[NodeId] = frozenset()
+        """The nodes that have reported damaged files, including those that are restarting after a repair."""
         self._bus_incarnations: tuple[int | None, ...] = ()
         """The bus incarnation of each member's host when the wait began."""
         self._early_crashes = 0
@@ -103,7 +105,7 @@ class Failover:
             self._early_crashes = 0
         self._is_vacant, self._fence_sent_ms, self._wait_start_ms = False, None, None
         self._first_seen_ms.clear()
-        self._hung = frozenset()
+        self._hung, self._damaged = frozenset(), frozenset()
 
     def decide(
         self,
@@ -139,6 +141,7 @@ class Failover:
             # A new shard has no data, so only its designated primary needs to be considered.
             members = [member for member in members if member.node_id == shard.primary_id]
         candidates = collect_candidates(shard, members, incarnations, rules)
+        self._damaged |= candidates.damaged
         directives = tuple(
             NodeDirective(incarnation=report.incarnation, fence_version=shard.entry_version)
             for report in candidates.pending
@@ -186,7 +189,7 @@ class Failover:
         ]
         if not awaited and (suspects := persistence.suspects(shard, candidates.reported)):
             return _discard_leftovers(suspects, members, directives)
-        holders = _absent_holders(shard, members, candidates, incarnations, persistence)
+        holders = _absent_holders(shard, members, candidates, incarnations, persistence, self._damaged)
         if _may_have_newest_files(shard, members, candidates):
             holders.add(shard.primary_id)
         awaited += (_AwaitedNode(each) for each in holders if each not in lost_nodes)
@@ -313,6 +316,7 @@ def _absent_holders(
     candidates: Candidates,
     incarnations: IncarnationTable,
     persistence: PersistenceHistory,
+    damaged: frozenset[NodeId],
 ) -> set[NodeId]:
     """Return the absent nodes whose data would be wiped by the promotion of an empty candidate.
 
@@ -329,7 +333,7 @@ def _absent_holders(
     if not is_empty or best in shard.in_sync_set or is_cache:
         return set()
     hosts = {each.node_id: each.host_id for each in members}
-    holders = {shard.primary_id, *candidates.damaged} | {
+    holders = {shard.primary_id, *damaged.intersection(hosts)} | {
         each.node_id
         for each in shard.in_sync_set
         if incarnations.is_host_down(hosts[each.node_id])

@@ -44,6 +44,17 @@ def test_shard_without_an_intact_copy_waits_for_a_repair(damaged: int, other: di
     assert "a repair of the damaged data files" in world.host.shard_wait_reasons[world.shard().shard_id]
 
 
+def test_empty_primary_waits_while_a_repaired_replica_restarts() -> None:
+    world = crashed()
+    world.start(1, run=2, replication_id="", has_damaged_files=True)
+    world.start(0, run=2)
+    world.advance(LONG_MS)
+    world.exit_node(1, run=2)
+    world.advance(LONG_MS)
+    world.start(1, run=3, **FILES)
+    assert world.shard().primary == incarnation_of(1, 3)
+
+
 def test_replicas_files_do_not_replace_the_only_fsynced_copy_of_acknowledged_writes() -> None:
     world = crashed(ack_replicas=1, fsync_always=True)
     world.start(0, run=2, replication_id="", has_damaged_files=True)
