@@ -56,6 +56,14 @@ class FinalRewrite:
         self._turns = turns
         self._plan = StopPlan.KEEP
 
+    async def is_aof_deleted(self) -> bool:
+        """Return whether the node appends to deleted files, which no start would load."""
+        if self._engine.aof_footprint() is None:
+            return False
+        settings = self._engine.config_get("*")
+        manifest = Path(settings["dir"], settings["appenddirname"], f"{settings['appendfilename']}.manifest")
+        return not await trio.Path(manifest).exists()
+
     async def run(self, *, saves_snapshot: bool, is_full_stop: bool) -> bool:
         """Rewrite the AOF if that is planned. Return whether its new base has also become the RDB file."""
         footprint, settings = self._engine.aof_footprint(), self._engine.config_get("*")

@@ -260,6 +260,8 @@ class Shutdown:
             return False
         saves_snapshot = bool(request.save or (request.save is None and self._setting("save")))
         if self._cluster is not None and request.save is not False and self._has_append_only_file:
+            if await self._final_rewrite.is_aof_deleted():
+                return await self._save(None)
             is_full_stop = self._cluster.is_cluster_stopping
             if await self._final_rewrite.run(saves_snapshot=saves_snapshot, is_full_stop=is_full_stop):
                 return True

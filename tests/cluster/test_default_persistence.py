@@ -1,6 +1,7 @@
 """The persistence of stores and caches if the user has set neither `save` nor `appendonly`."""
 
 import os
+import shutil
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -193,3 +194,15 @@ def test_signalled_supervisor_waits_for_space_or_for_a_second_signal(
     if frees_space:
         command_line.succeed("up", "--detach")
         assert node.strlen("job") == 1 << 16
+
+
+@pytest.mark.extended
+def test_store_whose_aof_was_deleted_saves_a_snapshot_when_it_stops(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    node = redis.Redis(port=(port := up(nodes=1)))
+    node.set("job", "1")
+    shutil.rmtree(command_line.path / "nodes" / str(port) / "appendonlydir")
+    command_line.succeed("down")
+    command_line.succeed("up", "--detach")
+    assert node.get("job") == b"1"
