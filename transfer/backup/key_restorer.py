@@ -408,15 +408,15 @@ class _PartWorker:
             # Safe to retry: a second RESTORE keeps or replaces the key that the first RESTORE wrote.
             key = args[0]
             is_marked = may_be_journal(key, args[2])
-            start = (b"EVAL", _RESTORE_AND_MARK, 1, key, b"RESTORE") if is_marked else (b"RESTORE", key)
-            pipeline.run(Request((*start, *args[1:]), key, Access.IDEMPOTENT))
+            marking = (b"EVAL", _RESTORE_AND_MARK.encode(), b"1", key, b"RESTORE", *args[1:])
+            pipeline.run(Request(marking if is_marked else (b"RESTORE", *args), key, Access.IDEMPOTENT))
         # If the entire pipeline fails, its keys remain counted as unconfirmed.
         self.counts.unconfirmed += len(batch)
         replies = list(pipeline.execute())
         if full := [index for index, reply in enumerate(replies) if isinstance(reply, OutOfMemoryError)]:
             for index in full:
                 key, *rest = calls[index]
-                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE, 1, key, b"RESTORE", *rest)
+                script_call = (b"EVAL", _RESTORE_WITH_TOLERANCE.encode(), b"1", key, b"RESTORE", *rest)
                 pipeline.run(Request(script_call, key, Access.IDEMPOTENT))
             for index, reply in zip(full, pipeline.execute(), strict=True):
                 # If the target denies scripts, the memory error remains the cause to report.
