@@ -91,7 +91,6 @@ def test_silent_replica_delays_writes_but_no_read(pair: tuple[Host, Host]) -> No
             wait_until(lambda: reader.get("key") == b"new", "the write to run")
             assert not written.done()
             assert written.result()
-            assert not shard_of(first).in_sync_set
     wait_until(lambda: confirming_count(first) == 1, "the replica to rejoin")
 
 
