@@ -261,10 +261,17 @@ class HostCluster:
 
 
 def _in_sync_count(cluster_map: ClusterMap, shard: ShardRecord) -> int:
-    """Return how many replicas must be in the in-sync set. Those in the primary's zone may be standbys."""
-    zones = [cluster_map.zone_of(member.node_id) for member in cluster_map.members_by_shard[shard.shard_id]]
-    primary_zone = cluster_map.zone_of(shard.primary_id)
-    return sum(zone != primary_zone for zone in zones) or len(zones) - 1
+    """Return how many replicas must be in the in-sync set. Those in the primary's zone or on its host may
+    be standbys.
+    """
+    members, primary = (
+        cluster_map.members_by_shard[shard.shard_id],
+        cluster_map.members_by_id[shard.primary_id],
+    )
+    primary_zone = cluster_map.zone_of(primary.node_id)
+    in_other_zones = sum(cluster_map.zone_of(each.node_id) != primary_zone for each in members)
+    on_other_hosts = sum(each.host_id != primary.host_id for each in members) if shard.is_replicated else 0
+    return in_other_zones or on_other_hosts or len(members) - 1
 
 
 def _make_lan(count: int) -> Lan:
