@@ -177,7 +177,7 @@ def _ping_status(port: int) -> str:
 
 
 def test_config_set_requires_a_running_supervisor(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=1)
+    port = up("--save", "", nodes=1)
     command_line.succeed("config", "set", "hz", "20")
     command_line.kill_supervisor()
     assert "run `pycluster up` on its host" in _expect_error(
@@ -361,7 +361,7 @@ def test_suspended_node_catches_up_under_the_next_supervisor(command_line: Comma
 
 
 def test_next_supervisor_applies_a_change_that_was_only_stored(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=1)
+    port = up("--save", "", nodes=1)
     command_line.kill_supervisor()
     command_line.directory.write_config(command_line.config.with_settings({"hz": "20"}))
     command_line.succeed("up", "--detach")

@@ -126,7 +126,7 @@ def test_doctor_remedies_work_without_a_supervisor(up: Callable[..., int], comma
 
 
 def test_doctor_remedy_aborts_an_endless_script(up: Callable[..., int], command_line: CommandLine) -> None:
-    port = up(nodes=1)
+    port = up("--save", "", nodes=1)
     with redis.Redis(port=port) as client, socket.create_connection(("127.0.0.1", port)) as blocked:
         client.config_set("busy-reply-threshold", 10)
         blocked.sendall(b'EVAL "while true do end" 0\r\n')

@@ -246,7 +246,7 @@ def force_reconnect(primary: redis.Redis, replica: redis.Redis) -> str:
 def test_failover_skips_a_disconnected_replica_and_loses_no_acked_write(
     up: Up, command_line: CommandLine
 ) -> None:
-    port = up(nodes=3, replicas=2)
+    port = up("--save", "", nodes=3, replicas=2)
     # The timeout is shorter than the five seconds for which a switchover may hold back acknowledgements.
     acknowledged = ("--consistency", "acknowledged", "--ack-timeout", "4000")
     command_line.succeed("up", *acknowledged, "--repl-backlog-size", "16kb")

@@ -108,7 +108,7 @@ def test_closed_standard_streams_cause_no_error(closing: str) -> None:
 
 
 def test_input_that_conflicts_with_a_running_cluster_is_rejected(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=2)
+    port = up("--save", "", nodes=2)
     _assert_refused(command_line, ["up", "--nodes", "3"], "2 nodes, not 3")
     _assert_refused(command_line, ["up", "--maxmemory", "much"], "--maxmemory")
     _assert_refused(command_line, ["restart", "1"], f"{port}, {port + 1}")

@@ -78,7 +78,7 @@ def test_plain_ports_have_their_own_maxmemory_and_eviction_policy(
 def test_lower_limit_does_not_evict_under_the_policy_that_it_replaces(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
-    port = up(nodes=1)
+    port = up("--save", "", nodes=1)
     command_line.succeed("up", "--maxmemory", "40mb", "--maxmemory-policy", "allkeys-lru")
     with redis.Redis(port=port) as client:
         client.mset({f"{{a}}{number}": bytes(changing_size(2_000, number // 500)) for number in range(4_000)})

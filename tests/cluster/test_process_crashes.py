@@ -63,7 +63,7 @@ def test_all_nodes_are_restarted_after_being_killed_at_once(cluster: LocalCluste
 def test_supervisor_crash_does_not_affect_clients_and_nodes_are_adopted(
     up: Up, command_line: CommandLine
 ) -> None:
-    port = up()
+    port = up("--save", "")
     before = command_line.pids()
     bus = adoption.running_bus(command_line.directory)
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:
@@ -159,7 +159,7 @@ def test_status_and_down_work_without_a_supervisor(up: Up, command_line: Command
 
 
 def test_killed_bus_is_restarted_while_nodes_keep_serving(up: Up, command_line: CommandLine) -> None:
-    port = up()
+    port = up("--save", "")
     before = command_line.pids()
     bus = command_line.bus
     with redis.RedisCluster(host="127.0.0.1", port=port) as client:

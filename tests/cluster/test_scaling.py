@@ -57,7 +57,7 @@ def test_added_primary_and_replica_persist_across_a_cluster_restart(
 
 
 def test_add_node_can_add_a_replica_to_a_given_primary(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=2, replicas=0)
+    port = up("--save", "", nodes=2, replicas=0)
     assert command_line.succeed("add-node", "--replica-of", str(port)) == f"{port + 2} replicates {port}\n"
     redis.RedisCluster("127.0.0.1", port).set("{3560}", 1)
     wait_until(lambda: nodes_of(command_line)[str(port + 2)]["link"] == "up", "the new replica's sync")
@@ -236,6 +236,6 @@ def test_invalid_input_gives_a_one_line_error_and_changes_nothing(
 
 
 def test_last_primary_cannot_be_removed(up: Up, command_line: CommandLine) -> None:
-    port = up(nodes=1)
+    port = up("--save", "", nodes=1)
     refused = command_line.run("remove-node", str(port))
     assert (refused.returncode, "is the last primary" in refused.stderr) == (2, True)

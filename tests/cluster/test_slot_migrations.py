@@ -23,7 +23,7 @@ def migrate(source: int, target: int) -> dict[str, object]:
 
 
 def test_migrateslots_moves_keys_and_getslotmigrations_matches_valkey(up: Callable[..., int]) -> None:
-    port = up(nodes=2)
+    port = up("--save", "", nodes=2)
     with redis.RedisCluster(host="127.0.0.1", port=port, decode_responses=True) as client:
         # The key hashes to slot 0.
         client.set("{3560}key", "value")

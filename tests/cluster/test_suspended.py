@@ -75,7 +75,7 @@ def test_down_resumes_suspended_nodes(
 def test_status_reports_a_suspended_supervisor_and_queries_nodes_directly(
     up: Up, command_line: CommandLine, suspend: Callable[[int], None]
 ) -> None:
-    up()
+    up("--save", "")
     supervisor = command_line.supervisor
     suspend(supervisor.pid)
     for _ in attempts_until_timeout("a reply from every process"):

@@ -113,7 +113,7 @@ def test_status_lists_nodes_and_exits_nonzero_when_the_cluster_is_down(
 
 
 def test_logs_shows_one_node_or_all_processes(up: Up, command_line: CommandLine) -> None:
-    port = up()
+    port = up("--save", "")
     assert f"node:{port}" in command_line.succeed("logs", str(port))
     all_logs = command_line.succeed("logs", "-n", "1000")
     sources = {line.split("|")[0].strip() for line in all_logs.splitlines()}

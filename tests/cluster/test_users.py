@@ -121,7 +121,7 @@ def test_acl_file_overrides_cluster_wide_users(up: Up, command_line: CommandLine
 def test_changed_acl_file_is_reported_and_loaded_without_a_restart(
     up: Up, command_line: CommandLine, tmp_path: Path
 ) -> None:
-    port, users = up(nodes=1), tmp_path / "users.acl"
+    port, users = up("--save", "", nodes=1), tmp_path / "users.acl"
     users.write_text("user ada on >old +@all\n")
     command_line.succeed("up", "--aclfile", str(users))
     pids = command_line.pids()
@@ -194,7 +194,7 @@ def test_busy_node_receives_user_changes_once_it_responds(command_line: CommandL
 def test_config_file_without_users_warns_that_existing_users_remain(
     up: Up, command_line: CommandLine, tmp_path: Path
 ) -> None:
-    port, file = up(nodes=1), tmp_path / "cluster.conf"
+    port, file = up("--save", "", nodes=1), tmp_path / "cluster.conf"
     file.write_text("user bob on >b\nuser cy on >c\n")
     assert "until" not in command_line.run("up", "--config", str(file)).stderr
     file.write_text("# nobody\n")
