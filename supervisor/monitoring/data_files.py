@@ -40,7 +40,7 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
 
 def set_aside_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Name the data files that this host's nodes keep, but do not load. Blocks."""
-    lines = []
+    lines: list[str] = []
     for plan in config.active_nodes:
         folder = directory.node_directory(plan)
         lines += (

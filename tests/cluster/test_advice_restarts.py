@@ -44,11 +44,12 @@ def test_hung_node_is_restarted(command_line: CommandLine) -> None:
 
 
 def test_crash_loop_ends_once_the_logged_error_is_fixed(command_line: CommandLine) -> None:
-    port = _start(command_line)
+    port = _start(command_line, "--appendonly no")
     command_line.succeed("cli", "--port", str(port), "SAVE")
     snapshot = command_line.directory.node_directory(command_line.config.nodes[0]) / "dump.rdb"
     intact = snapshot.read_bytes()
-    snapshot.write_text("damaged")
+    # This snapshot is not damaged, but has a key in a database that the node lacks.
+    snapshot.write_bytes(b"REDIS0009\xfe\x3f\x00\x01k\x01v\xff" + bytes(8))
     os.kill(command_line.pids()[str(port)], signal.SIGKILL)
     logs, restart = advised_commands(command_line, "crashing repeatedly")[-2:]
     assert "dump.rdb" in command_line.shell(logs)
