@@ -68,7 +68,7 @@ def check(*, path: Path, fix: bool, yes: bool, as_json: bool) -> None:
         console = Terminal(soft_wrap=True)
         for table in result.tables:
             console.print(table)
-        click.echo(escape_line(result.verdict))
+        click.echo(result.verdict)
     sys.exit(0 if result.is_intact else 1)
 
 
@@ -116,7 +116,7 @@ def check_rdb_file(path: Path) -> CheckResult:
         )
     if damage is not None:
         offset, reason = damage
-        verdict = f"damaged at offset {offset} of {report['total_bytes']}: {reason}"
+        verdict = escape_line(f"damaged at offset {offset} of {report['total_bytes']}: {reason}")
     return CheckResult([table for table in tables if table.row_count], json_fields, damage is None, verdict)
 
 
@@ -151,7 +151,8 @@ def check_aof_files(path: Path, *, fix: bool, assume_yes: bool) -> CheckResult:
         if file["damage"] is not None
     ]
     notes = [f"the original is kept as {original}"] if original else []
-    verdict = "\n".join([*damages, *notes, "damaged" if bad else "repaired" if damages else "intact"])
+    lines = [*damages, *notes, "damaged" if bad else "repaired" if damages else "intact"]
+    verdict = "\n".join(map(escape_line, lines))
     json_fields: JsonObject = {
         "file": str(path),
         "kind": "aof",

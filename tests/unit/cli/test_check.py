@@ -84,6 +84,11 @@ def test_fix_removes_an_incomplete_last_command_without_a_question(tmp_path: Pat
     assert (_fix(path), _contents(tmp_path)) == (0, {"log.aof": SET})
 
 
+def test_verdict_on_an_aof_has_its_own_line(tmp_path: Path) -> None:
+    status, output = _run(tmp_path, SET + SET[:-3])
+    assert (status, output.splitlines()[-1]) == (1, "damaged")
+
+
 @pytest.mark.parametrize("damage", DAMAGED_AOFS)
 @pytest.mark.parametrize("answer", ["", "\n", "n\n"])
 def test_fix_discards_no_complete_command_without_consent(tmp_path: Path, damage: str, answer: str) -> None:
