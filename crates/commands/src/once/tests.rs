@@ -63,6 +63,8 @@ fn retry_gets_the_unreplicated_record_and_replicates_it() {
     let mut node = linked_node();
     assert_eq!(node.run(&once(1, 0, 0, "DEL k")), ":0\r\n");
     node.run("SET k v");
+    // The retry arrives on a new link.
+    node.session.unlogged_tokens = None;
     assert_eq!(node.run(&once(1, 0, 0, "DEL k")), ":0\r\n");
     assert_eq!(take_records_count(&mut node), 1);
 }
