@@ -174,6 +174,25 @@ def test_rewrite_ends_a_write_error_on_a_disk_that_stays_full(tmp_path: Path, sm
         assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
 
 
+def test_writes_that_everysec_has_acknowledged_survive_a_crash_on_a_full_disk(
+    tmp_path: Path, small_disk: Path
+) -> None:
+    options = {"dir": str(small_disk), "appendfsync": "everysec"}
+    with start_with_aof(start_subject, tmp_path, **options) as server:
+        with server.connect() as wire:
+
+            def is_refused() -> bool:
+                reply = wire.call(b"RPUSH", b"jobs", random.randbytes(50_000))
+                wait_until(lambda: info(wire, "aof_buffer_length") == "0", "the write to reach the file")
+                return reply.raw == DISK_FULL_ERROR
+
+            assert not is_refused()
+            fill_disk(small_disk / "filler")
+            wait_until(is_refused, "writes to be refused")
+            held = digest(server)
+        assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
+
+
 def fill(wire: Wire) -> None:
     """Store more data than the disk has free space for, using only a few bytes of commands."""
     wire.call(b"CONFIG", b"SET", b"rdbcompression", b"no")

@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use rustix::fs::{FallocateFlags, fallocate};
+
 use super::messages::Chunk;
 use crate::persistence::disk::LatencyGauge;
 
@@ -20,6 +22,8 @@ pub(super) trait AppendTarget: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Truncates the file to `length`.
     fn truncate(&self, length: u64) -> io::Result<()>;
+    /// Allocates disk space for `length` bytes at `offset`, without changing the file's length.
+    fn allocate(&self, offset: u64, length: u64) -> io::Result<()>;
 }
 
 impl AppendTarget for File {
@@ -33,6 +37,10 @@ impl AppendTarget for File {
 
     fn truncate(&self, length: u64) -> io::Result<()> {
         self.set_len(length)
+    }
+
+    fn allocate(&self, offset: u64, length: u64) -> io::Result<()> {
+        Ok(fallocate(self, FallocateFlags::KEEP_SIZE, offset, length)?)
     }
 }
 
@@ -55,6 +63,8 @@ pub(super) struct Appender {
     /// The file has invalid bytes beyond `written`, which must be truncated before the next append.
     is_torn: bool,
     is_damaged: bool,
+    /// The end of the disk space that has been allocated ahead of the writes, or 0.
+    allocated_end: u64,
     unwritten: VecDeque<Arc<Chunk>>,
     /// The last written chunks, which are kept until they are durable, and their total size.
     retained: VecDeque<Arc<Chunk>>,
@@ -71,6 +81,7 @@ impl Appender {
             synced: point,
             is_torn: false,
             is_damaged: false,
+            allocated_end: 0,
             unwritten,
             retained,
             retained_bytes: 0,
@@ -136,6 +147,39 @@ impl Appender {
         Ok(())
     }
 
+    /// Keeps at least `headroom_bytes` of disk space allocated after the end of the file.
+    ///
+    /// # Errors
+    /// Fails if the disk or the quota is full. Writes can still use the remaining headroom.
+    pub(super) fn keep_headroom(&mut self, headroom_bytes: u64) -> io::Result<()> {
+        let length = self.written.length;
+        if self.allocated_end >= length + headroom_bytes {
+            return Ok(());
+        }
+        match self.file.allocate(length, 2 * headroom_bytes) {
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+            {
+                return Err(error);
+            }
+            // Not every file system can allocate ahead. A write reports any other error.
+            _ => self.allocated_end = length + 2 * headroom_bytes,
+        }
+        Ok(())
+    }
+
+    /// Frees the headroom.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    pub(super) fn release_headroom(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.allocated_end) > 0 {
+            self.file.truncate(self.written.length)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Joins the leading small chunks, if there are several. Returns their bytes and their number.
     fn coalesce(&self) -> Option<(Vec<u8>, usize)> {
         let mut total_bytes = 0;
@@ -153,7 +197,7 @@ impl Appender {
         let length = self.written.length;
         if self.is_torn {
             self.file.truncate(length)?;
-            self.is_torn = false;
+            (self.is_torn, self.allocated_end) = (false, 0);
         }
         let mut at = 0;
         while at < bytes.len() {
@@ -166,7 +210,9 @@ impl Appender {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
-            self.is_torn = at > 0 && self.file.truncate(length).is_err();
+            if at > 0 {
+                (self.is_torn, self.allocated_end) = (self.file.truncate(length).is_err(), 0);
+            }
             return Err(error);
         }
         self.written.length += bytes.len() as u64;
@@ -260,6 +306,11 @@ pub(super) mod tests {
             }
             disk.bytes.truncate(length as usize);
             Ok(())
+        }
+
+        fn allocate(&self, offset: u64, length: u64) -> io::Result<()> {
+            let fits = self.state().capacity.is_none_or(|capacity| offset + length <= capacity as u64);
+            if fits { Ok(()) } else { Err(io::Error::from_raw_os_error(libc::ENOSPC)) }
         }
     }
 

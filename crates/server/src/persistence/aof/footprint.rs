@@ -36,6 +36,8 @@ pub struct Footprint {
     at_snapshot: (u64, u64),
     /// The conditions of the last rewrite for space, until a rewrite succeeds.
     attempt: Option<Attempt>,
+    /// A rewrite has succeeded during the current write error, so another would not end it either.
+    is_error_incurable: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +61,8 @@ impl Footprint {
     /// Records that the snapshot has become the base.
     pub(crate) fn install_base(&mut self) {
         let (memory_bytes, replay_us) = std::mem::take(&mut self.at_snapshot);
-        (self.base_memory_bytes, self.attempt) = (Some(memory_bytes), None);
+        self.base_memory_bytes = Some(memory_bytes);
+        self.is_error_incurable = self.attempt.take().is_some_and(|attempt| attempt.had_write_error);
         self.replay_us -= replay_us;
     }
 
@@ -86,6 +89,7 @@ impl Footprint {
         is_backoff_over: bool,
     ) -> bool {
         let Some(free_bytes) = self.free_bytes else { return false };
+        self.is_error_incurable &= has_write_error;
         let Sizes { base_bytes, log_bytes, snapshot_bytes } = sizes;
         // The estimate can be too high. Once writes are refused, an attempt that fails costs little.
         let needed_bytes = if has_write_error { snapshot_bytes / 4 } else { snapshot_bytes };
@@ -97,7 +101,7 @@ impl Footprint {
             free_bytes / 2 > attempt.free_bytes || (attempt.had_write_error && !has_write_error)
         });
         // A failed attempt is repeated even without a need, because INFO reports the failure until then.
-        let is_due = (is_short || has_write_error || self.attempt.is_some())
+        let is_due = (is_short || (has_write_error && !self.is_error_incurable) || self.attempt.is_some())
             && free_bytes >= needed_bytes + REWRITE_BYTES_MIN
             && (is_backoff_over || has_improved);
         if is_due {
@@ -150,6 +154,16 @@ mod tests {
         assert!(footprint.attempts_rewrite(sizes, false, false));
         footprint.install_base();
         assert!(!footprint.attempts_rewrite(sizes, false, true));
+    }
+
+    #[test]
+    fn write_error_that_outlasts_a_rewrite_causes_no_further_one() {
+        let (mut footprint, sizes) = (with_free_space(100), sizes([0, 0, 0]));
+        assert!(footprint.attempts_rewrite(sizes, true, true));
+        footprint.install_base();
+        let attempts =
+            [true, false, true].map(|has_error| footprint.attempts_rewrite(sizes, has_error, true));
+        assert_eq!(attempts, [false, false, true]);
     }
 
     #[test]

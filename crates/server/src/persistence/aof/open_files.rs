@@ -24,6 +24,12 @@ pub(super) const FSYNC_INTERVAL_US: u64 = 1_000_000;
 const MEASUREMENTS_PER_FREE_SPACE: u64 = 64;
 const MEASUREMENT_INTERVAL_BYTES_MIN: u64 = 256 << 10;
 const MEASUREMENT_INTERVAL_BYTES_MAX: u64 = 16 << 20;
+/// Unless replies wait for the fsync, space is allocated ahead for the writes that are acknowledged before the data
+/// thread learns of a full disk. This headroom covers several of the largest batches, within a share of the free space.
+pub(super) const HEADROOM_BYTES_MIN: u64 = 256 << 10;
+const HEADROOM_BYTES_MAX: u64 = 8 << 20;
+const HEADROOM_BATCHES: u64 = 8;
+const FREE_BYTES_PER_HEADROOM_BYTE: u64 = 64;
 
 /// The writer thread's state from one start of the AOF until the next stop.
 pub(super) struct OpenFiles {
@@ -44,10 +50,15 @@ pub(super) struct OpenFiles {
     needs_exclusive_mark: bool,
     /// The stream offset at which the free space is measured next.
     measure_at: u64,
+    /// The headroom of the listed file, and the limit of its growth.
+    headroom_bytes: u64,
+    headroom_bytes_max: u64,
     install: Option<(RewriteId, BaseFormat)>,
     running: Option<RunningJob>,
     write_failure: Option<Failure>,
     sync_failure: Option<Failure>,
+    /// New writes are refused, but the queued ones are still written.
+    headroom_failure: Option<Failure>,
     is_failure_reported: bool,
     pub progress: Arc<Progress>,
 }
@@ -94,10 +105,13 @@ impl OpenFiles {
             sync_timer_us: 0,
             needs_exclusive_mark: false,
             measure_at: offset + MEASUREMENT_INTERVAL_BYTES_MIN,
+            headroom_bytes: HEADROOM_BYTES_MIN,
+            headroom_bytes_max: HEADROOM_BYTES_MIN,
             install: None,
             running: None,
             write_failure: None,
             sync_failure: None,
+            headroom_failure: None,
             is_failure_reported: false,
             progress,
         }
@@ -134,7 +148,9 @@ impl OpenFiles {
     /// Makes a final attempt to write all chunks, and returns the files, which still need an fsync.
     pub(super) fn close(self, shared: &Shared) -> impl Iterator<Item = SharedFile> {
         self.listed.into_iter().chain(self.rewritten).map(|mut file| {
-            if let Err(error) = file.flush(false, &shared.write_latency) {
+            if let Err(error) =
+                file.flush(false, &shared.write_latency).and_then(|()| file.release_headroom())
+            {
                 log_last_writes_error(&error);
             }
             file.file()
@@ -174,6 +190,7 @@ impl OpenFiles {
         let interval_bytes = (free_bytes / MEASUREMENTS_PER_FREE_SPACE)
             .clamp(MEASUREMENT_INTERVAL_BYTES_MIN, MEASUREMENT_INTERVAL_BYTES_MAX);
         self.measure_at = self.end + interval_bytes;
+        self.headroom_bytes_max = (free_bytes / FREE_BYTES_PER_HEADROOM_BYTE).min(HEADROOM_BYTES_MAX);
     }
 
     pub(super) fn begin_rewrite(&mut self, file: SharedFile) {
@@ -211,7 +228,9 @@ impl OpenFiles {
 
     /// Writes the queued chunks, unless a failed write is not yet due for its retry.
     pub(super) fn write(&mut self, now_us: u64, shared: &Shared) {
-        for failure in self.write_failure.iter_mut().chain(&mut self.sync_failure) {
+        for failure in
+            self.write_failure.iter_mut().chain(&mut self.sync_failure).chain(&mut self.headroom_failure)
+        {
             failure.retry_at_us.take_if(|retry_at_us| *retry_at_us <= now_us);
         }
         if self.write_failure.as_ref().is_none_or(|failure| failure.retry_at_us.is_none()) {
@@ -221,7 +240,8 @@ impl OpenFiles {
             let _ = file.flush(false, &shared.write_latency);
         }
         let written = self.current().map_or(self.end, |file| file.written().offset);
-        self.progress.written.store(written, Ordering::Relaxed);
+        let batch_bytes = written.saturating_sub(self.progress.written.swap(written, Ordering::Relaxed));
+        self.keep_headroom(batch_bytes, now_us);
         let size_bytes = self.earlier_files_bytes + self.current().map_or(0, Appender::len);
         self.progress.size_bytes.store(size_bytes, Ordering::Relaxed);
         // With `no-appendfsync-on-rewrite`, replies do not wait for the disk during a snapshot, even under
@@ -247,8 +267,21 @@ impl OpenFiles {
         listed.and(rewritten)
     }
 
+    fn keep_headroom(&mut self, batch_bytes: u64, now_us: u64) {
+        if self.headroom_failure.as_ref().is_some_and(|failure| failure.retry_at_us.is_some()) {
+            return;
+        }
+        let wanted_bytes = (HEADROOM_BATCHES * batch_bytes).min(self.headroom_bytes_max);
+        self.headroom_bytes = self.headroom_bytes.max(wanted_bytes);
+        let file = self.listed.as_mut().filter(|_| self.fsync != FsyncPolicy::Always);
+        let error = file.and_then(|file| file.keep_headroom(self.headroom_bytes).err());
+        self.headroom_failure = error.map(|error| Failure::new(error, now_us));
+    }
+
     fn report_failure(&mut self, shared: &Shared) {
-        let error = self.write_failure.as_ref().or(self.sync_failure.as_ref()).map(|failure| &failure.error);
+        let failure =
+            self.write_failure.as_ref().or(self.sync_failure.as_ref()).or(self.headroom_failure.as_ref());
+        let error = failure.map(|failure| &failure.error);
         if error.is_some() || self.is_failure_reported {
             self.progress.set_failure(error);
         }
@@ -282,7 +315,7 @@ impl OpenFiles {
 
     /// Returns when [`OpenFiles::write`] must run again without a request.
     pub(super) fn next_timer_us(&self) -> Option<u64> {
-        let failures = self.write_failure.iter().chain(&self.sync_failure);
+        let failures = self.write_failure.iter().chain(&self.sync_failure).chain(&self.headroom_failure);
         failures.filter_map(|failure| failure.retry_at_us).chain(self.sync_deadline_us()).min()
     }
 
@@ -354,7 +387,7 @@ impl OpenFiles {
         // The next fsync publishes the durable offset, after it has checked that the manifest is durable too.
         self.is_sync_due = true;
         // A write error of the old file no longer matters.
-        self.write_failure = None;
+        (self.write_failure, self.headroom_failure, self.headroom_bytes) = (None, None, HEADROOM_BYTES_MIN);
         self.list(file, base_bytes)
     }
 }

@@ -11,7 +11,7 @@ use super::super::appender::tests::FakeDisk;
 use super::super::directory::{AofPaths, Directory};
 use super::super::manifest::BaseFormat;
 use super::super::messages::{Chunk, Progress};
-use super::super::open_files::FSYNC_INTERVAL_US;
+use super::super::open_files::{FSYNC_INTERVAL_US, HEADROOM_BYTES_MIN};
 use super::super::syncer::Syncer;
 use super::super::volume::SpaceNeed;
 use super::*;
@@ -211,6 +211,22 @@ fn write_to_a_full_disk_is_retried_without_data_loss() {
     fixture.settle(FSYNC_INTERVAL_US + 1);
     assert_eq!(fixture.disk.state().durable, b"one two three four ");
     assert_eq!((fixture.written_and_synced_offsets(), fixture.progress.failure()), ((119, 119), None));
+}
+
+#[test]
+fn writes_are_refused_while_the_acknowledged_ones_still_fit() {
+    let mut fixture = Fixture::with_fake_disk(FsyncPolicy::EverySecond);
+    fixture.settle(1);
+    fixture.disk.state().capacity = Some(2 * HEADROOM_BYTES_MIN as usize);
+    for (bytes, is_refused) in [(HEADROOM_BYTES_MIN as usize - 1, false), (2, true), (1, true)] {
+        fixture.append(&"x".repeat(bytes));
+        fixture.settle(1);
+        assert_eq!(fixture.progress.failure().is_some(), is_refused);
+        assert_eq!(fixture.written_and_synced_offsets().0, fixture.end);
+    }
+    fixture.disk.state().capacity = None;
+    fixture.settle(FSYNC_INTERVAL_US + 1);
+    assert_eq!(fixture.progress.failure(), None);
 }
 
 #[test]
