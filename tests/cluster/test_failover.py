@@ -64,7 +64,8 @@ def last_failover(command_line: CommandLine, before: str) -> FailoverRecord:
 @pytest.fixture
 def port(up: Up, command_line: CommandLine) -> int:
     """The first port of a cluster of two primaries, each with a fully synced replica."""
-    port = up(nodes=4, replicas=1)
+    # With an AOF, a primary that is killed right after its start would return before the failover.
+    port = up("--appendonly", "no", nodes=4, replicas=1)
     wait_until(lambda: is_healthy(command_line), "the initial sync")
     return port
 
