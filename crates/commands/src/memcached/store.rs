@@ -171,7 +171,12 @@ pub(super) fn store(
         NewExpiry::At(deadline_ms) if call.keys.is_already_expired(deadline_ms) => {
             remove_as_expired(call, key)
         }
-        _ => put(call, key, (new_value(call.args, 2), call.args.get(2)), expiry, item),
+        _ => {
+            put(call, key, (new_value(call.args, 2), call.args.get(2)), expiry, item);
+            if mode == Mode::Add && matches!(expiry, NewExpiry::At(_)) {
+                call.keys.database_mut().mark_as_lock(key, call.args.get(2));
+            }
+        }
     }
     Ok(StoreResult::Stored)
 }

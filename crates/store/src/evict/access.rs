@@ -176,6 +176,20 @@ impl AccessClock {
         bits
     }
 
+    /// Returns the access bits for a new lock, or `None` if the policy treats it like any other key.
+    #[inline]
+    pub(crate) fn lock_bits(&mut self) -> Option<u32> {
+        (self.tracked == AccessMetric::S3Fifo).then(|| self.s3fifo.admit_lock())
+    }
+
+    /// Keeps the newest keys of a promoted replica from being evicted first. The replication stream shows neither
+    /// which of them are locks nor which have been read.
+    pub fn record_promotion(&mut self) {
+        if self.tracked == AccessMetric::S3Fifo {
+            self.s3fifo.end_probation();
+        }
+    }
+
     /// Whether the policy has a queue of new keys that is sized in bytes.
     #[inline]
     fn tracks_key_sizes(&self) -> bool {

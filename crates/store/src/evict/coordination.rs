@@ -24,6 +24,8 @@ const LOCK_MARKER_SUFFIX: &[u8] = b":pyc-lock";
 const LOCK_MARKER_PREFIX: &[u8] = b"7079632d6c6f636b7079632d6c6f636b";
 /// The start of a cached value or a load lock: the magic byte and the format version.
 const ENVELOPE_PREFIX: &[u8] = b"\xfc\x01";
+/// The bytes after [`ENVELOPE_PREFIX`] in any load lock.
+const LOAD_LOCK_PREFIX: &[u8] = b"\0l";
 /// The bytes after [`ENVELOPE_PREFIX`] in the load lock of a write-through save.
 const WRITER_LOCK_PREFIX: &[u8] = b"\0lw";
 /// The envelope flags of a write-behind value that has not reached the database yet.
@@ -133,6 +135,12 @@ pub(crate) fn is_coordination_value(value: &[u8]) -> bool {
         return is_token(rest.strip_suffix(b"*").unwrap_or(rest));
     }
     value.starts_with(LOCK_MARKER_PREFIX) || value.strip_prefix(PLAIN_LOCK_TOKEN_PREFIX).is_some_and(is_token)
+}
+
+/// Whether a string is a load lock, which the client is about to replace with the loaded value.
+#[inline]
+pub(crate) fn is_load_lock(value: &[u8]) -> bool {
+    value.strip_prefix(ENVELOPE_PREFIX).is_some_and(|rest| rest.starts_with(LOAD_LOCK_PREFIX))
 }
 
 fn is_token(text: &[u8]) -> bool {

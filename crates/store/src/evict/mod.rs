@@ -27,8 +27,8 @@ pub use admission_queue::record_new_collection_size;
 pub use advisor::{Advisor, CacheConditions, Estimate};
 pub use coordination::is_coordination_write;
 pub(crate) use coordination::{
-    has_marked_token, is_coordination_key, is_coordination_value, is_lock_marker_key, lock_holder_key,
-    lock_marker_key, marked_lock_names,
+    has_marked_token, is_coordination_key, is_coordination_value, is_load_lock, is_lock_marker_key,
+    lock_holder_key, lock_marker_key, marked_lock_names,
 };
 pub use evictor::{Evictor, NoCandidate, time_budget_us};
 pub use policy::{AccessMetric, Policy};

@@ -7,6 +7,8 @@
 //! Unlike in the paper, one access is enough for promotion, and the size of the small queue
 //! [adapts](super::small_share). Both changes keep sessions, which are read rarely or late.
 //!
+//! A lock is never read while it is held, so it skips the small queue ([`S3Fifo::admit_lock`]).
+//!
 //! Entries are not linked into lists. The 24 access bits of an entry hold its queue, its access count (up to
 //! 3) and an insertion stamp. The stamp gives the entry's rank, because keys leave a queue only at the tail.
 //! The tail of the main queue is found by sampling. The tail of the small queue is found in
@@ -40,6 +42,9 @@ const TICKS_PER_STAMP: u64 = 1 << 16;
 /// The small queue is reset if the number of insertions without an eviction reaches this multiple of the
 /// queue's length.
 const RESET_AFTER_QUEUE_LENGTHS: u64 = 5;
+/// This many locks advance the main queue's clock as much as one key. Most locks are released without an eviction,
+/// so they would otherwise soon make the stamps of older keys wrap around.
+const LOCKS_PER_STEP: u64 = 16;
 /// Offset added to main queue stamps, so that keys that predate the main queue rank as older.
 const MAIN_QUEUE_STAMP_OFFSET: u64 = 1 << 40;
 
@@ -100,7 +105,7 @@ impl S3Fifo {
         self.ghosts.resize(keys - (keys as f64 * SHARE_MIN) as u64);
         let now = self.small_clock / TICKS_PER_STAMP;
         if now - self.last_evicted > RESET_AFTER_QUEUE_LENGTHS * self.small_length {
-            self.small_start = now.saturating_sub(self.small_length);
+            self.small_start = self.small_start.max(now.saturating_sub(self.small_length));
         }
         self.last_evicted = now;
         if self.small_share.is_extended() { 0 } else { small_keys }
@@ -142,6 +147,18 @@ impl S3Fifo {
         }
         self.small_clock += self.step;
         stamp_bits(self.small_clock) | accesses(0)
+    }
+
+    /// Returns the access bits for a new lock: the head of the main queue, with the highest access count. Every key
+    /// that is not accessed again is evicted before the lock, as under LRU.
+    pub(super) fn admit_lock(&mut self) -> u32 {
+        self.main_clock += self.step.div_ceil(LOCKS_PER_STEP);
+        stamp_bits(self.main_clock) | MAIN_QUEUE_BIT | FREQUENCY_MASK
+    }
+
+    /// Treats the keys of the small queue as the oldest keys of the main queue, in their order of insertion.
+    pub(super) fn end_probation(&mut self) {
+        self.small_start = self.small_clock / TICKS_PER_STAMP + 1;
     }
 
     /// Returns the access bits after one more access.

@@ -20,7 +20,7 @@ use super::item::Item;
 use super::store::Store;
 use super::value::{EMBEDDED_VALUE_BYTES_MAX, HashedKey, NewExpiry, NewValue, Splice, Value};
 use crate::collections::{HashObject, Object};
-use crate::evict::{AccessClock, is_lock_marker_key};
+use crate::evict::{AccessClock, is_load_lock, is_lock_marker_key};
 
 /// Maximum spare capacity reserved for a growing string.
 const GROWTH_BYTES_MAX: usize = 1 << 20;
@@ -255,6 +255,16 @@ impl DatabaseMut<'_> {
             _ => return,
         };
         self.set_access_bits(key, access);
+    }
+
+    /// Records that a key has been created with `value` and a TTL on the condition that it was missing, as a lock
+    /// is. A load lock does not count, because the value that replaces it would inherit its access bits.
+    pub fn mark_as_lock(&mut self, key: &HashedKey<'_>, value: &[u8]) {
+        if !is_load_lock(value)
+            && let Some(access) = self.access_clock.lock_bits()
+        {
+            self.set_access_bits(key, access);
+        }
     }
 
     /// Records a modification in the key's access bits.

@@ -39,6 +39,9 @@ fn set(call: &mut Call<'_>) -> CommandResult {
         }
         _ => {
             store(call, 1, 2, expiry);
+            if options.condition == Condition::Missing && matches!(expiry, NewExpiry::At(_)) {
+                call.keys.database_mut().mark_as_lock(&key, call.args.get(2));
+            }
             // Drop conditions that some servers do not support, since any server may read the replication
             // stream or the AOF.
             let has_nonportable_condition = matches!(options.condition, Condition::Compares(_));

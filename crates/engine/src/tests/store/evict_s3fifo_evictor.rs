@@ -126,3 +126,59 @@ fn polling_an_evicted_key_does_not_grow_the_small_queue() {
     let pages = (0..CAPACITY_KEYS).filter(|index| is_hit(&mut node, &format!("page:{index}"))).count();
     assert!(pages < CAPACITY_KEYS / 4, "{pages}");
 }
+
+/// Returns a full cache whose keys are in the main queue with the highest access count.
+fn hot_cache() -> Node {
+    let mut node = full_cache();
+    for key in (0..2 * CAPACITY_KEYS).map(|index| format!("hot:{index}")) {
+        store(&mut node, &key);
+        (0..3).for_each(|_| drop(node.run(&format!("GET {key}"))));
+    }
+    node
+}
+
+/// Returns how many of 50 keys that `command` creates outlast new pages of 9/10 of the capacity, as all would under
+/// LRU. Each page is read `reads` times.
+fn surviving_locks(node: &mut Node, command: impl Fn(&str) -> Vec<u8>, reads: usize) -> usize {
+    let names: Vec<String> = (0..50).map(|index| format!("mutex:{index}")).collect();
+    for name in &names {
+        let command = command(name);
+        node.run_binary(&command.split(|byte| *byte == b' ').collect::<Vec<_>>());
+    }
+    for key in (0..CAPACITY_KEYS * 9 / 10).map(|index| format!("page:{index}")) {
+        store(node, &key);
+        (0..reads).for_each(|_| drop(node.run(&format!("GET {key}"))));
+    }
+    names.iter().filter(|name| node.run(&format!("EXISTS {name}")) == ":1\r\n").count()
+}
+
+#[test]
+fn lock_lives_at_least_as_long_as_under_lru() {
+    for (cache, reads) in [(full_cache as fn() -> Node, 0), (full_cache, 3), (hot_cache, 0), (hot_cache, 3)] {
+        let acquire = |name: &str| format!("SET {name} token NX PX 600000").into_bytes();
+        assert_eq!(surviving_locks(&mut cache(), acquire, reads), 50, "{reads} reads");
+    }
+}
+
+#[test]
+fn unread_values_and_load_locks_stay_on_probation() {
+    for options in [&b"v PX 600000"[..], b"v NX", b"\xfc\x01\0l0123456789abcdef NX PX 600000"] {
+        let set = |name: &str| [b"SET ", name.as_bytes(), b" ", options].concat();
+        // A few new keys are false positives in the ghost queue.
+        assert!(surviving_locks(&mut full_cache(), set, 0) < 5, "{}", options.escape_ascii());
+    }
+}
+
+#[test]
+fn promoted_replica_keeps_its_newest_keys_although_it_cannot_recognise_locks() {
+    let mut node = Node::standalone();
+    node.run("CONFIG SET maxmemory-policy allkeys-s3fifo");
+    let core = &mut node.core;
+    core.evictor.configure(core.server.config.maxmemory_policy, 5);
+    (0..CAPACITY_KEYS - 1).for_each(|index| store(&mut node, &format!("old:{index}")));
+    node.run("SET mutex v PX 600000");
+    node.core.set_primary("there", 1);
+    node.core.become_primary();
+    (0..CAPACITY_KEYS * 9 / 10).for_each(|index| store(&mut node, &format!("page:{index}")));
+    assert!(is_hit(&mut node, "mutex"));
+}

@@ -145,6 +145,7 @@ impl Server {
             self.replication.history.second = None;
         }
         keyspace.forget_local_expiries();
+        keyspace.access_clock.record_promotion();
         // Disconnect the replicas, so that they learn the new id and its start offset in a partial resync.
         self.replication.close_replicas(&mut self.clients);
         Replication::close_handshakes(&mut self.clients);
