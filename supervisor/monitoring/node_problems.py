@@ -73,7 +73,7 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
     """Describe a primary that refuses writes because it is full and has no evictable keys; or empty."""
     limit_bytes = int(fields.get("maxmemory", "0"))
     if not limit_bytes or fields.get("role") != "master":
-        return ""
+        return _host_memory_problem(fields)
     if reason := _why_nothing_is_evicted(fields):
         left_bytes = limit_bytes - _counted_bytes(fields)
         is_full = left_bytes <= min(FULL_MARGIN_BYTES, FULL_MARGIN_RATIO * limit_bytes)
@@ -85,6 +85,26 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
     return f"refuses writes with OOM: {_describe_limit(fields)} is reached and {reason}" if is_full else ""
 
 
+def _host_memory_problem(fields: Mapping[str, str]) -> str:
+    """Describe a primary without `maxmemory` that refuses writes for a host's lack of memory; or empty."""
+    refused = {"refusing_jobs": "new jobs", "refusing_writes": "writes"}.get(fields.get("host_memory", ""))
+    if refused is None:
+        return ""
+    return f"refuses {refused} with OOM: it has no maxmemory, and {_fullest_host(fields)} is out of memory"
+
+
+def _host_memory_warning(fields: Mapping[str, str]) -> str:
+    if fields.get("host_memory") != "low" or fields.get("role") != "master":
+        return ""
+    host = _fullest_host(fields)
+    return f"is close to refusing writes with OOM: it has no maxmemory, and {host} is low on memory"
+
+
+def _fullest_host(fields: Mapping[str, str]) -> str:
+    replica = fields.get("host_memory_replica")
+    return f"the host of its replica {replica}" if replica else "its host"
+
+
 def _memory_warning(fields: Mapping[str, str]) -> str:
     """Describe a node that is close to its limit and will not evict; empty otherwise.
 
@@ -93,7 +113,7 @@ def _memory_warning(fields: Mapping[str, str]) -> str:
     limit_bytes, is_primary = int(fields.get("maxmemory", "0")), fields.get("role") == "master"
     is_smallest = "maxmemory_node" in fields and "maxmemory_configured" not in fields
     if not limit_bytes or not (is_primary or is_smallest):
-        return ""
+        return _host_memory_warning(fields)
     ratio, reason = _counted_bytes(fields) / limit_bytes, _why_nothing_is_evicted(fields)
     if ratio < NEARLY_FULL_RATIO or not reason:
         return ""
@@ -102,7 +122,9 @@ def _memory_warning(fields: Mapping[str, str]) -> str:
         return (
             f"{usage}, the smallest limit of its shard, at which its primary refuses writes, because {reason}"
         )
-    return f"{usage} and will refuse writes when it is full, because {reason}"
+    jobs_bytes = int(fields.get("maxmemory_jobs", "0"))
+    jobs = f"; it refuses new jobs from {100 * jobs_bytes / limit_bytes:.0f} %" if jobs_bytes else ""
+    return f"{usage} and will refuse writes when it is full, because {reason}{jobs}"
 
 
 def _describe_limit(fields: Mapping[str, str]) -> str:

@@ -183,7 +183,7 @@ impl<'a> Call<'a> {
     pub(crate) fn check_memory(&self, total_bytes: u64, added_bytes: u64) -> CommandResult {
         let fits = self.keys.is_replaying()
             || memory_limit::may_store(self.keys.keyspace, self.server, total_bytes, added_bytes);
-        if fits { Ok(()) } else { Err(CommandError::OUT_OF_MEMORY) }
+        if fits { Ok(()) } else { Err(memory_limit::out_of_memory_error(self.server)) }
     }
 
     /// Like [`Call::check_memory`], for commands whose errors need not match Redis's text.

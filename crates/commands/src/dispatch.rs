@@ -3,6 +3,7 @@
 mod disk_wait;
 mod eviction;
 mod held_keys;
+mod job_queues;
 mod memcached;
 mod memcached_binary;
 mod memcached_login;
@@ -404,7 +405,8 @@ fn check<const SLOW_PATH: bool, const IS_REPLAY: bool>(
     if core.server.ownership.lease.is_awaited() && core.server.pause_for_lease(session, spec, flags) {
         return Err(Outcome::Postponed);
     }
-    let permitted = evict_if_needed(core, session, reply, args, flags)
+    let memory_flags = if IS_REPLAY { Flags::empty() } else { flags };
+    let permitted = evict_if_needed(core, session, reply, spec, args, memory_flags)
         .and_then(|()| core.server.check_node_state::<SLOW_PATH>(session, reply.protocol, spec, flags));
     if let Err(error) = permitted
         && !own_link::is_rejected_for_token(core, session, reply, invocation, &error)

@@ -24,7 +24,7 @@ static CGROUPS: LazyLock<Vec<Cgroup>> =
 pub struct SpareMemory {
     /// The memory that can still be allocated, including the page cache and the reserve.
     pub available_bytes: u64,
-    reserve_bytes: u64,
+    pub reserve_bytes: u64,
 }
 
 impl SpareMemory {

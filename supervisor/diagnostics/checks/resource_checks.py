@@ -124,7 +124,7 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
     limiting = {
         plan.node_id: _limiting_node(cluster, plan, reply)
         for plan, reply in cluster.local_replies
-        if problems[plan.node_id] and not reply.problems.is_coordination_full
+        if problems[plan.node_id] and reply.number("maxmemory") and not reply.problems.is_coordination_full
     }
     advice = LimitAdvice.plan(cluster.config, filter(None, limiting.values()), total_bytes)
     for plan, reply in cluster.local_replies:
@@ -133,7 +133,12 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
             continue
         excess = _describe_resident_excess(reply)
         if problem := problems[plan.node_id]:
-            if plan.node_id not in limiting:
+            if not reply.number("maxmemory"):
+                remedy = Remedy(
+                    "delete keys, add memory, or set a limit on each host with "
+                    f"`{program_name()} up --cache SIZE`, which evicts keys, or with --maxmemory"
+                )
+            elif plan.node_id not in limiting:
                 remedy = Remedy(f"shorten the periods of rate limits, or raise {COORDINATION_SETTING}")
             elif smallest := limiting[plan.node_id]:
                 remedy = advice.remedy(*smallest, cluster.format_cmd)

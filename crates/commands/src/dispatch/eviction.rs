@@ -1,11 +1,14 @@
-//! Enforces `maxmemory` around command execution by evicting keys.
+//! Enforces the memory limits around command execution, by evicting keys or refusing writes.
 
-use pycluster_protocol::{CommandError, Flags};
+use pycluster_protocol::{CommandError, CommandSpec, Flags};
 use pycluster_resp::{Args, Parser, Reply, SHARED_BYTES_MIN};
 use pycluster_server::Core;
 use pycluster_server::clients::{Client, Session};
+use pycluster_server::limits::write_priority::{self, WritePriority};
 use pycluster_server::limits::{memory as memory_limit, rebuild_reserve};
 use pycluster_store::evict::record_new_collection_size;
+
+use super::job_queues;
 
 /// Searching one client's replies for orphaned values costs about as much as evicting this many bytes.
 const SEARCH_COST_BYTES: usize = 16;
@@ -23,6 +26,7 @@ pub(super) fn evict_if_needed(
     core: &mut Core,
     session: &mut Session,
     reply: &Reply,
+    spec: &CommandSpec,
     args: Args<'_>,
     flags: Flags,
 ) -> Result<(), CommandError> {
@@ -32,12 +36,39 @@ pub(super) fn evict_if_needed(
             reply,
             Parser::arg_index_bytes_max(args.len()),
         );
-        evict(core, reply, flags)?;
+        if let Err(error) = evict(core, reply, flags)
+            && !(write_priority::admits_fetched_job(&core.keyspace, &core.server)
+                && job_queues::priority(core, session, spec, args) == WritePriority::FetchedJob)
+        {
+            return Err(error);
+        }
+    }
+    if flags.intersects(Flags::DENYOOM | Flags::NO_MANDATORY_KEYS)
+        && write_priority::is_nearly_full(&core.keyspace, &core.server)
+    {
+        check_priority(core, session, spec, args, flags)?;
     }
     if flags.contains(Flags::DENYOOM) && rebuild_reserve::rejects_writes(&core.keyspace, &core.server) {
         return Err(RESERVED_FOR_REBUILD);
     }
     Ok(())
+}
+
+/// Refuses a write or a script whose priority is too low for the remaining memory.
+#[cold]
+fn check_priority(
+    core: &mut Core,
+    session: &Session,
+    spec: &CommandSpec,
+    args: Args<'_>,
+    flags: Flags,
+) -> Result<(), CommandError> {
+    let priority = job_queues::priority(core, session, spec, args);
+    // Any other script may only read or delete, so its first write is checked instead.
+    if priority == WritePriority::Normal && !flags.contains(Flags::DENYOOM) {
+        return Ok(());
+    }
+    write_priority::check(&mut core.keyspace, &core.server, priority)
 }
 
 /// Evicts keys to make space for the commands that a client has just run and for the large argument that the

@@ -5,6 +5,7 @@ use pycluster_resp::{Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags};
 use pycluster_server::cluster::ownership::cluster_slot;
+use pycluster_server::limits::memory::out_of_memory_error;
 
 use super::{own_link, proxy_link, segment, slot_import};
 use crate::{Outcome, registry};
@@ -104,7 +105,8 @@ pub(super) fn reject_oversized(
     {
         return redirect(core, session, reply, entry, error);
     }
-    reject(core, session, reply, entry.spec.name, Some(entry.id), CommandError::OUT_OF_MEMORY);
+    let error = out_of_memory_error(&core.server);
+    reject(core, session, reply, entry.spec.name, Some(entry.id), error);
     Outcome::Done
 }
 

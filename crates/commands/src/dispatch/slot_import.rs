@@ -53,7 +53,7 @@ pub(super) fn run_from_source(
     }
     let permitted = check_importing(core, session, slot)
         .and_then(|()| check_free_memory(core, session))
-        .and_then(|()| evict_if_needed(core, session, reply, args, spec.flags))
+        .and_then(|()| evict_if_needed(core, session, reply, spec, args, spec.flags))
         .and_then(|()| core.server.check_node_state::<false>(session, reply.protocol, spec, spec.flags));
     if let Err(error) = permitted {
         reject(core, session, reply, spec.name, Some(entry.id), error);

@@ -11,6 +11,7 @@ use pycluster_resp::parse_i64;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
 use pycluster_server::limits::memory::is_exceeded;
 use pycluster_server::limits::rebuild_reserve;
+use pycluster_server::limits::write_priority::{WritePriority, refusal};
 use pycluster_server::scripts::{ControlRequestState, RunningScript, ScriptFlags, ScriptRules, Sha};
 use pycluster_system::log_lines;
 
@@ -264,7 +265,8 @@ fn script_restrictions(
         // Eviction has already freed as much memory as it could.
         is_over_maxmemory: call.server.memory.pressure.has_no_candidate
             && is_exceeded(call.keys.keyspace, call.server)
-            || rebuild_reserve::rejects_writes(call.keys.keyspace, call.server),
+            || rebuild_reserve::rejects_writes(call.keys.keyspace, call.server)
+            || refusal(call.keys.keyspace, call.server, WritePriority::Normal).is_some(),
         has_written: false,
     })
 }

@@ -8,6 +8,7 @@ use pycluster_server::acl::Request;
 use pycluster_server::clients::{Session, SessionFlags, WaitReason};
 use pycluster_server::cluster::ownership::cluster_slot;
 use pycluster_server::limits::coordination as coordination_limit;
+use pycluster_server::limits::memory::out_of_memory_error;
 use pycluster_server::scripts::{ControlRequestState, RunningScript, ScriptRules};
 use pycluster_server::server::clients::AclRequest;
 
@@ -151,7 +152,7 @@ fn check_allowed(
         return Err(CommandError::from_static("ERR This Valkey command is not allowed from script"));
     }
     if !rules.has_written && rules.is_over_maxmemory && !rules.allows_oom && flags.contains(Flags::DENYOOM) {
-        return Err(CommandError::OUT_OF_MEMORY);
+        return Err(out_of_memory_error(call.server));
     }
     if flags.contains(Flags::DENYOOM) && !rules.allows_oom {
         let bytes = args.iter_from(1).map(|arg| arg.len() as u64).sum();

@@ -42,18 +42,18 @@ pub(super) struct Lookahead {
 }
 
 /// Returns the size limit for the client's next request. A larger request would evict other keys and then
-/// still be rejected.
+/// still be rejected, or exhaust the host's memory.
 #[inline]
 fn request_size_limit(core: &Core, client: &Client, bytes: &[u8]) -> u64 {
-    if core.server.config.maxmemory == 0 {
-        return u64::MAX;
-    }
     let received_bytes =
         if client.is_sending_data() { (client.parser.received_bytes() + bytes.len()) as u64 } else { 0 };
     if client.session.flags.contains(SessionFlags::SLOT_IMPORT) {
         // The cluster map decides which keys migrate here, so only a planned import has a limit.
         return memory_limit::import_free_bytes(&core.keyspace, &core.server, client.session.key)
             .map_or(u64::MAX, |free_bytes| free_bytes + received_bytes);
+    }
+    if core.server.config.maxmemory == 0 {
+        return memory_limit::request_bytes_max_on_host(&core.server, received_bytes);
     }
     let queued_bytes = client.session.state_bytes() as u64;
     memory_limit::request_bytes_max(&core.keyspace, &core.server, received_bytes, queued_bytes)

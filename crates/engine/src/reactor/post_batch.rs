@@ -5,6 +5,7 @@ use std::io;
 
 use pycluster_server::Core;
 use pycluster_server::clients::SessionFlags;
+use pycluster_server::limits::host_memory;
 use pycluster_system::log_lines;
 
 use super::Reactor;
@@ -23,6 +24,7 @@ impl Reactor {
     /// and arms the timer for the next deadline.
     pub(super) fn finish_batch(&mut self, core: &mut Core) -> io::Result<()> {
         core.reclaim_if_grown();
+        host_memory::measure_if_grown(&core.keyspace, &mut core.server);
         core.server.dispatch_changes(&mut core.keyspace);
         core.server.advance_subscription_moves(&mut core.keyspace);
         core.server.advance_lease_wait(&mut core.keyspace);

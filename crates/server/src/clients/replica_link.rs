@@ -1,6 +1,7 @@
 //! The state that a primary keeps for each connected replica.
 
 use pycluster_store::rdb::Format;
+use pycluster_system::spare_memory::SpareMemory;
 
 use super::host_of;
 
@@ -71,6 +72,8 @@ pub struct ReplicaLink {
     pub fsynced: u64,
     /// Whether the last acknowledgement reported an incomplete search index.
     pub is_indexing: bool,
+    /// The memory of the replica's host at the last acknowledgement, if the replica has no `maxmemory`.
+    pub host_memory: Option<SpareMemory>,
     /// The time of the last acknowledgement, on the clock that tracks which replicas are up to date. `None`
     /// if there was no acknowledgement on this link.
     pub acknowledged_us: Option<u64>,
@@ -107,6 +110,7 @@ impl Default for ReplicaLink {
             acknowledged: 0,
             fsynced: 0,
             is_indexing: false,
+            host_memory: None,
             acknowledged_us: None,
             behind_since_us: None,
             last_seen_us: 0,

@@ -11,6 +11,7 @@
 //!
 //! Eviction continues until usage is slightly below the limit, so that it does not restart for every new key.
 
+use pycluster_protocol::CommandError;
 use pycluster_store::evict::{Evictor, NoCandidate, Policy, time_budget_us, unevictable_bytes};
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::clock::{Now, monotonic_us};
@@ -23,7 +24,7 @@ use crate::server::Server;
 /// Keys evicted, or batches freed, between two checks of the time budget.
 const STEPS_PER_TIME_CHECK: usize = 16;
 /// Keys or members freed lazily per step.
-const LAZY_FREES_PER_STEP: usize = 64;
+pub(super) const LAZY_FREES_PER_STEP: usize = 64;
 /// Eviction time allowed for a whole batch of requests, as a multiple of the per-command budget. Other
 /// clients wait during that time.
 const BATCH_TIME_BUDGET_FACTOR: u64 = 10;
@@ -223,19 +224,41 @@ pub fn request_bytes_max(
     free_bytes.max(displaced_bytes).max(ALWAYS_ALLOWED_REQUEST_BYTES)
 }
 
+/// Like [`request_bytes_max`], for a shard that only the memory of its hosts limits.
+#[inline]
+pub fn request_bytes_max_on_host(server: &Server, received_bytes: u64) -> u64 {
+    server.memory.host.request_bytes_max(received_bytes).max(ALWAYS_ALLOWED_REQUEST_BYTES)
+}
+
 /// Whether a value of `total_bytes` may be stored, of which `added_bytes` are new.
 #[inline]
 pub fn may_store(keyspace: &Keyspace, server: &Server, total_bytes: u64, added_bytes: u64) -> bool {
     let limit_bytes = server.config.maxmemory;
-    limit_bytes == 0
-        || total_bytes <= ALWAYS_ALLOWED_REQUEST_BYTES
+    if limit_bytes == 0 {
+        return added_bytes <= ALWAYS_ALLOWED_REQUEST_BYTES
+            || added_bytes <= server.memory.host.added_bytes_max();
+    }
+    total_bytes <= ALWAYS_ALLOWED_REQUEST_BYTES
         || total_bytes <= limit_bytes && added_bytes <= added_bytes_max(keyspace, server)
+}
+
+/// Returns the error for a write that does not fit in `maxmemory`, or without that limit in the hosts' memory.
+#[cold]
+pub fn out_of_memory_error(server: &Server) -> CommandError {
+    if server.config.maxmemory == 0 { server.memory.host.error() } else { CommandError::OUT_OF_MEMORY }
 }
 
 /// Returns the error message for a value that [`may_store`] has refused.
 #[cold]
 pub fn refusal(keyspace: &Keyspace, server: &Server, total_bytes: u64, added_bytes: u64) -> String {
     let limit_bytes = server.config.maxmemory;
+    if limit_bytes == 0 {
+        return format!(
+            "OOM the value needs {added_bytes} more bytes, but the hosts have only {} to spare for one command; use \
+             a smaller value or add memory",
+            server.memory.host.added_bytes_max()
+        );
+    }
     let cause = if total_bytes > limit_bytes {
         format!("the value needs {total_bytes} bytes, but 'maxmemory' is {limit_bytes}")
     } else {

@@ -2,7 +2,9 @@
 
 pub mod compression;
 pub mod coordination;
+pub mod host_memory;
 pub mod memory;
 pub mod rebuild_reserve;
 pub mod restore_buffers;
 pub mod shard;
+pub mod write_priority;

@@ -7,6 +7,7 @@ use pycluster_store::keyspace::{HashedKey, Keys, Keyspace, RESTORE_BUFFERS_MAX, 
 use pycluster_system::spare_memory::SpareMemory;
 
 use super::memory::{counted_bytes, request_bytes_max};
+use super::write_priority::{WritePriority, refusal};
 use crate::server::Server;
 
 /// All buffers together may take this multiple of `maxmemory`. `restore` sends up to four values at once, and
@@ -34,8 +35,11 @@ pub fn check_chunk(
 ) -> Result<(), CommandError> {
     let limit_bytes = server.config.maxmemory;
     keys.keyspace.prune_restore_buffers();
-    if limit_bytes == 0 || keys.is_replaying() {
+    if keys.is_replaying() {
         return Ok(());
+    }
+    if limit_bytes == 0 {
+        return refusal(keys.keyspace, server, WritePriority::Normal).map_or(Ok(()), Err);
     }
     if !is_restore_buffer_key(buffer.bytes) {
         // A list with any other name counts towards the limit.

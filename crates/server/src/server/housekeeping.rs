@@ -9,7 +9,7 @@ use pycluster_system::clock::monotonic_us;
 
 use super::Core;
 use crate::limits::memory::{self as memory_limit, EvictionOutcome};
-use crate::limits::{compression, coordination as coordination_limit};
+use crate::limits::{compression, coordination as coordination_limit, host_memory};
 use crate::observe::LatencyEvent;
 use crate::replication::LinkState;
 
@@ -77,6 +77,7 @@ impl Core {
         let commands = self.server.monitoring.stats.commands_processed;
         let is_idle = self.server.housekeeping.commands_seen == commands;
         self.server.housekeeping.commands_seen = commands;
+        host_memory::measure_if_due(&self.keyspace, &mut self.server, is_idle);
         if self.server.persistence.loading.is_active() {
             return if self.is_load_delayed() || self.run_load_slice() {
                 NextTick::Busy

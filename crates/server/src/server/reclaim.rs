@@ -59,6 +59,8 @@ struct Footprint {
     limit_bytes: u64,
     counted_bytes: u64,
     fragmentation: Fragmentation,
+    /// Writes are refused until the process returns memory to the host.
+    is_host_short: bool,
 }
 
 impl Footprint {
@@ -83,6 +85,9 @@ impl Footprint {
     }
 
     fn cache_limit_bytes(&self) -> u64 {
+        if self.is_host_short {
+            return CACHE_BYTES_MIN;
+        }
         let ceiling_bytes = self.limit_bytes.saturating_add(CACHED_EXCESS.bytes(self.limit_bytes));
         let free_bytes = ceiling_bytes.saturating_sub(self.counted_bytes + self.fragmentation.bytes);
         free_bytes.clamp(CACHE_BYTES_MIN, CACHE_BYTES_DEFAULT.max(self.counted_bytes / 8))
@@ -225,11 +230,13 @@ impl Core {
             return true;
         }
         *round = Round::default();
-        let Footprint { limit_bytes, counted_bytes, fragmentation } = footprint;
+        let Footprint { limit_bytes, counted_bytes, fragmentation, is_host_short } = footprint;
+        let gain_bytes = fragmentation.bytes - fragmentation.unreclaimed_bytes;
         let threshold_bytes = counted_bytes.saturating_mul(settings.threshold_lower.unsigned_abs()) / 100;
         let is_due = fragmentation.is_reclaimable(settings.ignore_bytes.max(threshold_bytes))
             || footprint.excess_bytes(fragmentation.bytes, &TOLERATED_EXCESS) > 0
-                && fragmentation.bytes - fragmentation.unreclaimed_bytes > ROUND_GAIN.bytes(limit_bytes);
+                && gain_bytes > ROUND_GAIN.bytes(limit_bytes)
+            || is_host_short && gain_bytes > ROUND_GAIN.bytes(counted_bytes);
         if settings.active && is_due {
             // Keys are evicted early only for fragmentation that even the most thorough round has left.
             let is_severe = fragmentation.bytes > EARLY_EVICTION_EXCESS.bytes(limit_bytes);
@@ -265,6 +272,7 @@ impl Core {
             limit_bytes: if limit_bytes == 0 { u64::MAX } else { limit_bytes },
             counted_bytes: memory_limit::counted_bytes(&self.keyspace, &self.server),
             fragmentation: self.keyspace.fragmentation(),
+            is_host_short: self.server.memory.host.is_short(),
         };
         set_cache_limit(footprint.cache_limit_bytes());
         footprint

@@ -15,6 +15,7 @@ use crate::cluster::migration::Migrations;
 use crate::cluster::ownership::{Imports, Lease, Topology};
 use crate::cluster::search_coordinator::SearchCoordinator;
 use crate::limits::compression::Allowance;
+use crate::limits::host_memory::HostMemory;
 use crate::limits::memory::MemoryPressure;
 use crate::observe::hot_keys::HotKeys;
 use crate::observe::{CommandLogs, HeartbeatPage, LatencyMonitor, Stats};
@@ -99,6 +100,7 @@ impl Monitoring {
 #[derive(Debug, Default)]
 pub struct MemoryManagement {
     pub pressure: MemoryPressure,
+    pub host: HostMemory,
     pub(crate) advisor: Advisor,
     pub defragmentation: DefragmentationPace,
     pub(crate) allowance: Allowance,

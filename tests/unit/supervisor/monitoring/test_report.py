@@ -165,6 +165,23 @@ def test_node_refusing_writes_is_listed_and_degrades_cluster() -> None:
     )
 
 
+def test_primary_without_maxmemory_reports_the_host_that_is_out_of_memory() -> None:
+    def primary(**fields: str) -> tuple[str, str]:
+        replies = {PRIMARY: _node_reply(PRIMARY, ROLES, **fields), REPLICA: _node_reply(REPLICA, ROLES)}
+        node = _report({PRIMARY: SERVING, REPLICA: SERVING}, replies).nodes[0]
+        return node.memory_problem, node.memory_warning
+
+    assert primary() == ("", "")
+    assert primary(host_memory="refusing_jobs", host_memory_replica="b:7001") == (
+        "refuses new jobs with OOM: it has no maxmemory, and the host of its replica b:7001 is out of memory",
+        "",
+    )
+    assert primary(host_memory="low") == (
+        "",
+        "is close to refusing writes with OOM: it has no maxmemory, and its host is low on memory",
+    )
+
+
 def test_stalled_replica_is_listed_and_degrades_cluster() -> None:
     node_replies = {node_id: _node_reply(node_id, ROLES) for node_id in (PRIMARY, REPLICA)}
     states = {PRIMARY: SERVING, REPLICA: SERVING}

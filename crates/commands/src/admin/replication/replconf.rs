@@ -3,7 +3,9 @@
 use pycluster_protocol::CommandError;
 use pycluster_resp::parse_i64;
 use pycluster_server::clients::{ReplicaLink, ReplicaState, SessionFlags};
+use pycluster_server::limits::host_memory::{AVAILABLE_OPTION, RESERVE_OPTION};
 use pycluster_server::replication::{EXTENDED_COMMANDS_CAPABILITY, INDEXING_OPTION};
+use pycluster_system::spare_memory::SpareMemory;
 
 use crate::call::{Call, CommandResult};
 
@@ -126,8 +128,14 @@ fn replica_link<'c>(call: &'c mut Call<'_>) -> &'c mut ReplicaLink {
 fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     let number = |index: usize| parse_i64(call.args.get(index)).and_then(|offset| u64::try_from(offset).ok());
     let acknowledged = number(2);
-    let synced = call.is_keyword(3, "FACK").then(|| number(4)).flatten();
-    let is_indexing = call.is_keyword(call.args.len() - 2, INDEXING_OPTION);
+    let option = |name: &str| {
+        let index = (3..call.args.len()).step_by(2).find(|index| call.is_keyword(*index, name))?;
+        number(index + 1)
+    };
+    let (synced, is_indexing) = (option("FACK"), option(INDEXING_OPTION).is_some());
+    let host_memory = option(AVAILABLE_OPTION)
+        .zip(option(RESERVE_OPTION))
+        .map(|(available_bytes, reserve_bytes)| SpareMemory { available_bytes, reserve_bytes });
     let is_replica = call.session.flags.contains(SessionFlags::REPLICA);
     let Some(link) = call.session.replica.as_mut().filter(|_| is_replica) else { return Ok(()) };
     // Clamp to the end of the log: a larger offset would acknowledge writes that have not happened yet.
@@ -136,7 +144,7 @@ fn handle_ack(call: &mut Call<'_>) -> CommandResult {
     link.fsynced = link.fsynced.max(synced.unwrap_or(0).min(end));
     let deferred = &mut call.server.waiting.deferred;
     deferred.fsynced_on_replica = deferred.fsynced_on_replica.max(link.fsynced);
-    link.is_indexing = is_indexing;
+    (link.is_indexing, link.host_memory) = (is_indexing, host_memory);
     link.last_seen_us = call.now.monotonic_us;
     link.acknowledged_us = Some(call.server.replication.progress.now_us());
     if link.state == ReplicaState::Loading {

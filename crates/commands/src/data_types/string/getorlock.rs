@@ -9,6 +9,7 @@ use pycluster_protocol::{Entry, Flags, Group, KeySpec};
 use pycluster_server::acl::Request;
 use pycluster_server::cluster::ownership::cluster_slot;
 use pycluster_server::limits::memory as memory_limit;
+use pycluster_server::limits::write_priority::{WritePriority, refusal};
 use pycluster_store::keyspace::NewExpiry;
 
 use super::READ_KEY_FLAGS;
@@ -58,6 +59,7 @@ fn is_set_allowed(call: &Call<'_>, set: Entry) -> bool {
         && (!server.identity.cluster || owns_slot())
         // Eviction has already run before this command.
         && !memory_limit::is_exceeded(keyspace, server)
+        && refusal(keyspace, server, WritePriority::Normal).is_none()
         && server.check_node_state::<false>(session, call.reply.protocol, set.spec, set.spec.flags).is_ok()
 }
 

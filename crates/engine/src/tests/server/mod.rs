@@ -13,6 +13,7 @@ mod compression;
 mod defragmentation;
 pub(super) mod export;
 mod housekeeping;
+mod limits_write_priority;
 mod loading;
 mod notify;
 mod observe_command_accounting;

@@ -12,6 +12,8 @@ use crate::persistence::disk::{
 /// Backpressure threshold: the walk pauses while this many bytes are queued for the disk thread. Entries that
 /// are about to change are written regardless.
 const PENDING_BYTES_MAX: u64 = 16 << 20;
+/// The threshold on a host that is down to its reserve, in which all of its nodes must be able to save at once.
+const SHORT_HOST_PENDING_BYTES_MAX: u64 = 1 << 20;
 /// Writeback is started after every so many bytes.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
@@ -52,8 +54,8 @@ impl FileSink {
     }
 
     /// Returns true if the walk must pause until the disk thread catches up.
-    pub fn is_full(&self, disk: &Disk) -> bool {
-        disk.pending_bytes() >= PENDING_BYTES_MAX
+    pub fn is_full(&self, disk: &Disk, is_host_short: bool) -> bool {
+        disk.pending_bytes() >= if is_host_short { SHORT_HOST_PENDING_BYTES_MAX } else { PENDING_BYTES_MAX }
     }
 
     /// Queues part of the snapshot for writing.

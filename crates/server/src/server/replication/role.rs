@@ -7,6 +7,7 @@ use pycluster_store::keyspace::{ExpiryMode, Keyspace};
 use crate::acl::superuser;
 use crate::changes::UnblockReason;
 use crate::clients::{ClientKey, Durability, Session, SessionFlags, WaitReason};
+use crate::limits::host_memory::{AVAILABLE_OPTION, RESERVE_OPTION};
 use crate::replication::{
     FullSync, Handshake, History, INDEXING_OPTION, LinkState, Promotion, Replication, SyncCapacity, Upstream,
     new_replication_id, write_command,
@@ -242,21 +243,28 @@ fn survives_demotion(session: &Session) -> bool {
 
 impl Server {
     /// Encodes `REPLCONF ACK` with this replica's offset and, if it has a loadable AOF, its fsynced offset.
-    /// Other servers ignore the final option, which reports incomplete search indexes.
+    /// Other servers ignore the further options, which report the host's memory and incomplete search indexes.
     pub fn encode_ack(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let (mut digits, mut synced_digits) = Default::default();
-        let offset = itoa::Buffer::format(&mut digits, self.stream.log.end());
-        let synced = itoa::Buffer::format(&mut synced_digits, self.persistence.aof.synced_offset());
+        let (aof, memory) = (&self.persistence.aof, self.memory.host.measured);
         let is_indexing = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.is_indexing);
-        let mut args: [&[u8]; 7] =
-            [b"REPLCONF", b"ACK", offset.as_bytes(), b"FACK", synced.as_bytes(), b"", b""];
-        let mut count = if self.persistence.aof.is_loadable() { 5 } else { 3 };
-        if is_indexing {
-            (args[count], args[count + 1]) = (INDEXING_OPTION.as_bytes(), b"1");
-            count += 2;
+        // Redis expects FACK directly after the offset, and 0.9.0 expects the option for indexes last.
+        let options = [
+            ("ACK", Some(self.stream.log.end())),
+            ("FACK", aof.is_loadable().then(|| aof.synced_offset())),
+            (AVAILABLE_OPTION, memory.map(|memory| memory.available_bytes)),
+            (RESERVE_OPTION, memory.map(|memory| memory.reserve_bytes)),
+            (INDEXING_OPTION, is_indexing.then_some(1)),
+        ];
+        let mut digits = [(); 5].map(|()| itoa::Buffer::new());
+        let mut args: Vec<&[u8]> = Vec::with_capacity(1 + 2 * options.len());
+        args.push(b"REPLCONF");
+        for ((name, value), digits) in options.into_iter().zip(&mut digits) {
+            if let Some(value) = value {
+                args.extend([name.as_bytes(), digits.format(value).as_bytes()]);
+            }
         }
-        write_command(&mut bytes, args.into_iter().take(count));
+        let mut bytes = Vec::new();
+        write_command(&mut bytes, args.into_iter());
         bytes
     }
 

@@ -120,8 +120,11 @@ impl Core {
     /// value and memory is available.
     fn must_pause(&mut self, sink: &Sink, now_us: u64) -> bool {
         let (snapshots, clients) = (&mut self.server.persistence.snapshots, &self.server.clients);
+        let is_host_short = self.server.memory.host.is_short();
         let (is_full, queued_bytes) = match sink {
-            Sink::File(file) => (file.is_full(&snapshots.disk), snapshots.disk.pending_bytes()),
+            Sink::File(file) => {
+                (file.is_full(&snapshots.disk, is_host_short), snapshots.disk.pending_bytes())
+            }
             Sink::Replicas(replicas) => {
                 (replicas.is_full(clients), replicas.unsent_bytes(clients) + replicas.buffered_bytes())
             }

@@ -7,6 +7,7 @@ use super::InfoContext;
 use super::fields::Fields;
 use crate::limits::coordination as coordination_limit;
 use crate::limits::memory::uncounted_bytes;
+use crate::limits::write_priority::{WritePriority, job_limit_bytes, refusal};
 use crate::observe::process;
 use crate::server::Server;
 use crate::server::observe::MemoryUsage;
@@ -42,6 +43,10 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
         fields.add("maxmemory_node", &server.memory.smallest_node);
     }
     fields.add("maxmemory_policy", server.config.maxmemory_policy);
+    if let Some(limit_bytes) = job_limit_bytes(server, WritePriority::NewJob) {
+        fields.add("maxmemory_jobs", limit_bytes);
+    }
+    add_host_memory(fields, subject.keyspace, server);
     fields.add_ratio("allocator_frag_ratio", ratio(memory.active, memory.used));
     fields.add("allocator_frag_bytes", difference(memory.active, memory.used));
     fields.add_ratio("allocator_rss_ratio", ratio(memory.allocator_resident, memory.active));
@@ -70,6 +75,24 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("used_memory_coordination", coordination.bytes);
     fields.add("maxmemory_coordination", coordination_limit::limit_bytes(&server.config).unwrap_or(0));
     add_compression(fields, subject.keyspace, server);
+}
+
+/// Adds the state of the fullest host of a shard without `maxmemory`, if that host is nearly full.
+fn add_host_memory(fields: &mut Fields, keyspace: &Keyspace, server: &Server) {
+    let is_refused = |priority| refusal(keyspace, server, priority).is_some();
+    let state = if server.config.maxmemory > 0 || !server.memory.host.is_low {
+        return;
+    } else if is_refused(WritePriority::Normal) {
+        "refusing_writes"
+    } else if is_refused(WritePriority::NewJob) {
+        "refusing_jobs"
+    } else {
+        "low"
+    };
+    fields.add("host_memory", state);
+    if let Some(address) = &server.memory.host.full_replica {
+        fields.add("host_memory_replica", address);
+    }
 }
 
 fn add_compression(fields: &mut Fields, keyspace: &Keyspace, server: &Server) {
