@@ -36,10 +36,10 @@ def cgroup() -> Iterator[MemoryCgroup]:
 
 
 def fill(client: redis.Redis) -> str:
-    """Write until the node refuses a write, and return its error."""
+    """Add keys until the node refuses a write, and return its error."""
 
     def write_all() -> None:
-        for start in range(0, LIMIT_BYTES // len(VALUE), BATCH):
+        for start in range(client.dbsize(), LIMIT_BYTES // len(VALUE), BATCH):
             with client.pipeline(transaction=False) as pipeline:
                 for number in range(start, start + BATCH):
                     pipeline.set(f"page:{number}", VALUE)
@@ -48,6 +48,16 @@ def fill(client: redis.Redis) -> str:
     with pytest.raises(redis.OutOfMemoryError) as refusal:
         write_all()
     return str(refusal.value)
+
+
+def fill_until_reported(client: redis.Redis, cli: CommandLine, command: str, problem: str) -> str:
+    """Return the output of `command` once it has `problem`. Buffers that drain make space for more keys."""
+
+    def is_reported(output: str) -> bool:
+        fill(client)
+        return problem in output
+
+    return wait_for_report(cli, command, is_reported)
 
 
 def accepts_writes(client: redis.Redis) -> bool:
@@ -75,7 +85,7 @@ def test_full_host_refuses_writes_and_recovers_after_deletions(tmp_path: Path, c
             client.bgrewriteaof()
         wait_until(lambda: not client.info("persistence")["aof_rewrite_in_progress"], "the rewrite")
         assert client.info("persistence")["aof_last_bgrewrite_status"] == "ok"
-        wait_for_report(cli, "status", lambda output: PROBLEM in output and "--cache" in output)
+        assert "--cache" in fill_until_reported(client, cli, "status", PROBLEM)
         compare_cluster(Topology([cli.directory]))
 
         assert all(client.delete(f"page:{number}") for number in range(0, 2_000, 2))
@@ -99,7 +109,7 @@ def test_primary_refuses_writes_when_the_host_of_its_replica_is_full(
         wait_until(lambda: client.wait(1, 100) == 1, "the replica")
         assert "a replica's host is out of memory" in fill(client)
         problem = f"{PROBLEM}, and the host of its replica 127.0.0.1:{replica_port}"
-        wait_for_report(large, "doctor", lambda output: problem in output)
+        fill_until_reported(client, large, "doctor", problem)
         assert compare_cluster(Topology([large.directory, small.directory])) > 0
 
         client.flushall()
