@@ -107,10 +107,6 @@ def loading(trial: Trial) -> Iterator[None]:
 @contextmanager
 def disk_full(trial: Trial) -> Iterator[None]:
     """The disk is full."""
-    if trial.plan.survives_crash:
-        with trial.writer.paused():
-            if not trial.sync_aofs():
-                trial.writer.mark_durable()
     ballast = trial.cli.path / "ballast"
     with ballast.open("wb", buffering=0) as file, suppress(OSError):
         while file.write(bytes(BALLAST_BYTES)):

@@ -4,7 +4,7 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from planned.trial import Node, Trial
+from planned.trial import Trial
 
 from pycluster.chaos.signals import stop_processes
 
@@ -89,17 +89,11 @@ def then_power_cut(step: Callable[[Trial], None]) -> Callable[[Trial], None]:
 
 def cut_power(trial: Trial) -> None:
     """Reboot and restart the cluster. The caller must have paused the writer."""
-    if not trial.plan.survives_crash:
+    if trial.plan.survives_crash:
+        trial.sync_aofs()
+    else:
         trial.writer.forget()
-    elif any(_may_lose_unsynced_writes(trial, node) for node in trial.sync_aofs()):
-        trial.writer.forget_unsynced()
     reboot_and_start(trial)
-
-
-def _may_lose_unsynced_writes(trial: Trial, node: Node) -> bool:
-    """Return whether `everysec` has acknowledged writes before the AOF writer found the disk full."""
-    has_failed = trial.info(node).get("aof_last_write_status") == "err"
-    return has_failed and trial.setting(node, "appendfsync") == "everysec"
 
 
 def reboot_and_start(trial: Trial) -> None:

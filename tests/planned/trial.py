@@ -147,10 +147,11 @@ class Trial:
         replicas = [value for name, value in self.info(primary).items() if name.startswith("slave")]
         return any(isinstance(each, dict) and each["state"] == "wait_bgsave" for each in replicas)
 
-    def sync_aofs(self) -> list[Node]:
-        """Run WAITAOF on the primaries, and return those that failed. The writer must be paused."""
-        primaries = [node for node in self.nodes() if node.is_serving_primary]
-        return [node for node in primaries if isinstance(self.redis(node, "WAITAOF", 1, 0, 0), Exception)]
+    def sync_aofs(self) -> None:
+        """Run WAITAOF on the primaries, which fails on a full disk. The writer must be paused."""
+        for node in self.nodes():
+            if node.is_serving_primary:
+                self.redis(node, "WAITAOF", 1, 0, 0)
 
     def send_signal(self, node: Node, signal_number: signal.Signals) -> None:
         """Send a signal to a node's process. Raises `NoSuchNodeError` if it has exited."""

@@ -40,8 +40,6 @@ class Writer:
         self._lock = threading.Lock()
         self._acknowledged: dict[str, str | None] = {}
         """The acknowledged value of each key, or None if it was deleted."""
-        self._durable: dict[str, str | None] = {}
-        """The acknowledged values at the latest `mark_durable`."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -81,14 +79,6 @@ class Writer:
         writer.
         """
         self._acknowledged.clear()
-
-    def mark_durable(self) -> None:
-        """Record that all acknowledged writes are on disk. The caller must have paused the writer."""
-        self._durable = dict(self._acknowledged)
-
-    def forget_unsynced(self) -> None:
-        """Stop tracking the keys that changed since `mark_durable`. The writer must be paused."""
-        self._acknowledged = dict(self._acknowledged.items() & self._durable.items())
 
     def expect(self, data: Mapping[str, str]) -> None:
         """Also track `data`, whose writes were acknowledged to another client."""
