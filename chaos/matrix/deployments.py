@@ -96,6 +96,11 @@ class Profile:
     is_container: bool = False
     is_readme: bool = False
 
+    @property
+    def has_cache_budget(self) -> bool:
+        """Whether the options include `--cache`."""
+        return "--cache" in self.options
+
     def compressed(self) -> Profile:
         """Return this profile as a small cache with value compression. Its files hold uncompressed values."""
         cache = ("--maxmemory", str(COMPRESSED_MAXMEMORY_BYTES), "--maxmemory-policy", "allkeys-lru")

@@ -1,20 +1,29 @@
 """Crashes and restarts of a cluster with the default settings, which may lose only recent writes."""
 
+import secrets
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from functools import partial
 
 from pycluster.chaos.hosts import Host, kill
 from pycluster.chaos.matrix.cells import Status
-from pycluster.chaos.matrix.events.base import Stage
+from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
 from pycluster.chaos.matrix.events.network import crash_host, host_cluster, reboot
 from pycluster.chaos.matrix.events.processes import restart_host
-from pycluster.chaos.matrix.events.resources import FULL_DISK_S, filled_disks, full_disk
-from pycluster.chaos.matrix.invariants import LOSS_WINDOW_S
+from pycluster.chaos.matrix.events.resources import FILL_TIMEOUT_S, FULL_DISK_S, filled_disks
+from pycluster.chaos.matrix.invariants import LOSS_WINDOW_S, ViolationError
+from pycluster.chaos.matrix.load import PROGRESS_TIMEOUT_S, RETRY_INTERVAL_S
+from pycluster.chaos.matrix.ports import Port
 from pycluster.chaos.matrix.workloads.base import Crash
+from pycluster.chaos.planned_steps import send
+from pycluster.chaos.scenarios import keys_in_slot_ranges
+from pycluster.client import ClusterError
+from pycluster.runtime.polling import poll, retry_on
 
 ALL_HOSTS = slice(None)
+FILLER_BYTES = 8 << 10
 
 
 def crash_first_host(stage: Stage) -> None:
@@ -44,12 +53,15 @@ def crash_with_full_disks(stage: Stage) -> None:
     Only a crash shows whether the writes that were acknowledged with a full disk are in the files.
     """
     _outdate_files(stage)
-    full_disk(stage, hosts=ALL_HOSTS)
+    with filled_disks(stage, ALL_HOSTS):
+        _write_until_refused(stage)
     stage.load.require_progress(Status.VIOLATED, "no recovery from a full disk")
     with filled_disks(stage, ALL_HOSTS):
-        time.sleep(FULL_DISK_S)
+        lengths = _write_until_refused(stage)
         _kill_all_hosts(stage)
     _start_all_hosts(stage)
+    for (port, key), acknowledged in lengths.items():
+        _check_length(stage, port, key, acknowledged)
 
 
 def restart_without_errors(stage: Stage) -> None:
@@ -72,6 +84,39 @@ def _age_writes(stage: Stage) -> None:
     """Run the workloads until some of their new writes are too old for a crash to undo."""
     stage.load.require_progress(Status.VIOLATED, "no progress before the crash")
     time.sleep(2 * LOSS_WINDOW_S)
+
+
+def _write_until_refused(stage: Stage) -> dict[tuple[Port, str], int]:
+    """Use up the space that each store's AOF has allocated in advance, and let the last writes age.
+
+    Returns:
+        The acknowledged length of each key that was appended to, by its port and name.
+    """
+    topology, lengths = stage.deployment.topology, {}
+    for shard in topology.cluster_map.shards:
+        if shard.slots and stage.deployment.profile.has_cache_budget:
+            continue
+        slots = [(each.start, each.end) for each in shard.slots]
+        port, key = (Port.NODE, next(keys_in_slot_ranges(slots))) if slots else (Port.REDIS, "filler")
+        for _ in poll(FILL_TIMEOUT_S, 0.0):
+            primary_id = topology.cluster_map.shards_by_id[shard.shard_id].primary_id
+            # Random data, so that a rewrite cannot compress it.
+            reply = send(topology, primary_id, "APPEND", key, secrets.token_hex(FILLER_BYTES // 2))
+            if isinstance(reply, int):
+                lengths[port, key] = reply
+            elif "MISCONF" in str(reply):
+                break
+        else:
+            raise NotCarriedOutError(f"slots {shard.display_name} refused no write with a full disk")
+    time.sleep(FULL_DISK_S)
+    return lengths
+
+
+def _check_length(stage: Stage, port: Port, key: str, acknowledged: int) -> None:
+    with closing(stage.deployment.connect(port)) as client:
+        length = retry_on((ClusterError,), partial(client.strlen, key), PROGRESS_TIMEOUT_S, RETRY_INTERVAL_S)
+    if length < acknowledged:
+        raise ViolationError(f"{key} at the {port} port has {length} of {acknowledged} acknowledged bytes")
 
 
 def _kill_all_hosts(stage: Stage) -> None:

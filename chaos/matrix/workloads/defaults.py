@@ -67,7 +67,7 @@ class Sessions(Workload):
         self._deletions.record(key, sent_s=sent_s, acknowledged_s=time.monotonic())
 
     def handle_crash(self, crash: Crash) -> None:
-        if not (crash.is_total and "--cache" in self.deployment.profile.options):
+        if not (crash.is_total and self.deployment.profile.has_cache_budget):
             self._deletions.record_crash(crash.begin_s, crash.end_s)
 
     def verify(self, circumstances: Circumstances) -> None:
