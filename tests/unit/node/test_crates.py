@@ -25,7 +25,7 @@ KEYSPACE_LAYERS = (
     "keys edit extension",
     # Operations on the entire keyspace.
     "expire_fields expire expire_local snapshot_walk defragment restore_buffers protection",
-    "memcached_state indexing coordination_meter state_fields compression",
+    "memcached_state indexing coordination_meter state_fields compression outdated_journals",
 )
 KEYSPACE_ORDER = " ".join(KEYSPACE_LAYERS).split()
 # Copy-on-write is mutually recursive: the store passes removed entries and tables to the snapshot, which

@@ -3,7 +3,7 @@
 //! Their entries may have reached the database since, followed by newer changes of the same rows. A consumer group
 //! marks the last such entry, and the client sets the marked entries aside (`client/patterns/writing/recovery.py`).
 
-use super::Keyspace;
+use super::space::Keyspace;
 use crate::collections::stream::{Group, StreamId};
 use crate::collections::{Object, ObjectMut};
 use crate::evict::is_coordination_key;
