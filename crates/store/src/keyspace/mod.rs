@@ -32,6 +32,7 @@ mod hasher;
 mod header;
 mod indexing;
 mod item;
+mod journal_state;
 mod keys;
 mod memcached_state;
 mod outdated_journals;
@@ -65,9 +66,9 @@ pub use extension::ExtensionRef;
 pub use hasher::KeyHasher;
 pub(crate) use item::ITEM_AUX_FIELD;
 pub use item::{CasGenerator, Item, ItemState};
+pub use journal_state::OutdatedJournal;
 pub use keys::Keys;
 pub use memcached_state::encode_flush_record;
-pub use outdated_journals::OutdatedJournal;
 pub use prefetch::{CACHE_LINE_BYTES, prefetch};
 pub use restore_buffers::{RESTORE_BUFFERS_MAX, is_restore_buffer_key};
 #[cfg(test)]

@@ -3,23 +3,11 @@
 //! Their entries may have reached the database since, followed by newer changes of the same rows. A consumer group
 //! marks the last such entry, and the client sets the marked entries aside (`client/patterns/writing/recovery.py`).
 
+use super::journal_state::OutdatedJournal;
 use super::space::Keyspace;
 use crate::collections::stream::{Group, StreamId};
 use crate::collections::{Object, ObjectMut};
 use crate::evict::is_coordination_key;
-
-/// A journal with entries, as it was loaded.
-#[derive(Debug)]
-pub struct OutdatedJournal {
-    pub db: usize,
-    pub key: Box<[u8]>,
-    pub last_id: StreamId,
-}
-
-impl OutdatedJournal {
-    /// The name of the consumer group whose last delivered ID is the last outdated entry.
-    pub const GROUP: &[u8] = b"pycluster-recovered";
-}
 
 impl Keyspace {
     /// Adds a stream that has just been loaded to [`Keyspace::outdated_journals`], if it is a journal with entries.

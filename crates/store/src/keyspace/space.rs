@@ -15,7 +15,7 @@ use super::entry_table::EntryTable;
 use super::expiry_lag::LagHistogram;
 use super::hasher::KeyHasher;
 use super::item::{CasGenerator, Item};
-use super::outdated_journals::OutdatedJournal;
+use super::journal_state::OutdatedJournal;
 use super::protection_state::Protection;
 use super::scheduled_flushes::ScheduledFlushes;
 use super::store::Store;
