@@ -23,6 +23,7 @@ from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.wording import did_you_mean_suffix, join_truncated, join_with_and
 lazy from pycluster.cluster.map.setting_changes import ChangeSettings
 lazy from pycluster.supervisor.changes.checks.data_loss import predict_impact
+lazy from pycluster.supervisor.changes.checks.guarantees import describe_weaker_guarantees
 lazy from pycluster.supervisor.changes.cluster_wide_change import submit, validate_cluster_settings
 lazy from pycluster.supervisor.changes.offline_unset import unset_while_stopped
 lazy from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
@@ -147,8 +148,10 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         click.echo(escape_line(f"set {name} to {value or 'none'} on all hosts{was}"))
     for name in names:
         click.echo(f"unset {name}: each host uses its value from `up` again")
-    print_notes((*describe_override_conflicts(config, given), *warnings))
-    if config.has_persistence and not config.with_cluster_wide_change(given, names).has_persistence:
+    after = config.with_cluster_wide_change(given, names)
+    weaker = describe_weaker_guarantees(config, after)
+    print_notes((*describe_override_conflicts(config, given), *warnings, *weaker))
+    if config.has_persistence and not after.has_persistence:
         click.echo("persistence is off: the nodes rename their data files to *.obsolete-*", err=True)
 
 

@@ -49,6 +49,8 @@ def _durability_risks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterato
         yield from ["a cache saves only when it stops, so a crash loses all keys"] if had_files else ()
     elif (had_files or PERSISTENCE_DEFAULT_SETTING in old) and not (has_aof or new.get("save")):
         yield "without snapshots or an AOF, `down` or a reboot loses all keys"
+    elif old.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE and not has_aof:
+        yield "with periodic snapshots, a crash revives deleted and replaced values"
     elif had_aof and not has_aof:
         yield "without the AOF, a crash loses the writes since the last snapshot"
     elif had_aof and _FSYNC_RANKS[fsync] < _FSYNC_RANKS[old_fsync]:

@@ -53,3 +53,10 @@ def test_lower_consistency_of_one_port_warns() -> None:
     [warning] = describe_weaker_guarantees(strong, weak)
     assert "lower consistency for port 6379" in warning
     assert describe_weaker_guarantees(weak, strong) == []
+
+
+@pytest.mark.parametrize("setting", [{"appendonly": "no"}, {"save": "60 1"}])
+def test_periodic_snapshots_of_a_cache_warn(setting: dict[str, str]) -> None:
+    cache = UpOptions(settings={"maxmemory": "1gb", "maxmemory-policy": "allkeys-lru"}).new_config()
+    [warning] = describe_weaker_guarantees(cache, cache.with_settings(setting))
+    assert "revives deleted and replaced values" in warning
