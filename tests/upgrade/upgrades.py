@@ -36,7 +36,7 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("settings", ["nosave", "always", "ack"])
+@pytest.mark.parametrize("settings", ["default", "nosave", "always", "ack"])
 def test_single_host_upgrade_and_rollback_lose_no_writes(before: Path, tmp_path: Path, settings: str) -> None:
     old, new, writer = start(before, tmp_path, *SETTINGS[settings])
     try:
@@ -124,7 +124,7 @@ def start(before: Path, folder: Path, *settings: str) -> tuple[VenvCommandLine, 
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("settings", ["nosave", "ack"])
+@pytest.mark.parametrize("settings", ["default", "nosave", "ack"])
 def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
     before: Path, lan: Lan, hosts: tuple[Host, ...], tmp_path: Path, settings: str
 ) -> None:
@@ -136,11 +136,13 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
         for host, place in zip(hosts, installed, strict=True)
     )
     first, *others = hosts
-    first.up("--nodes", "2", "--replicas", "0", *SETTINGS[settings])
+    # With the default settings, a Redis port enters replicated mode once every host is upgraded.
+    port = ("--redis-port", "6379") if settings == "default" else ()
+    first.up("--nodes", "2", "--replicas", "0", *port, *SETTINGS[settings])
     for host in others:
         host.join(first, "--nodes", "2")
     wait_for_voters(first, 3)
-    wait_for_replicas(first, 2)
+    wait_for_replicas(first, 1 if port else 2)
     seeds = [(host.machine.address, PORT) for host in hosts]
     writer = Writer(client_factory(seeds, **first.cluster_options), seed=1)
     with lan.machines[-1].in_namespace(), writer.running():
