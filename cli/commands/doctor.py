@@ -98,7 +98,10 @@ def _history_notes(directory: ClusterDirectory) -> list[Finding]:
     except OSError as exc:
         gaps, emptied, losses = [f"cannot be read: {exc}"], (), ()
     remedy = Remedy("search the logs of all hosts for `new primary of` and for disk errors")
-    restore = Remedy("if those keys are needed, restore a backup, or import any `*.obsolete-*` files")
+    restore = Remedy(
+        "if those keys are needed, restore a backup, or import any `*.obsolete-*` files; both bring back "
+        "deleted and replaced values"
+    )
     details = Remedy("show the details", format_command("history", directory.path))
     return [
         *(Finding("emptied", "history", each, restore, is_note=True) for each in emptied),

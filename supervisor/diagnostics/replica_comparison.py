@@ -91,5 +91,6 @@ def _describe(cluster: CheckContext, primary: NodeRecord, replica: NodeRecord, s
 def _resync_remedy(cluster: CheckContext, replica: NodeRecord) -> Remedy:
     if name := cluster.names.get(replica.node_id):
         command = cluster.format_cmd(f"restart {name} --resync")
-        return Remedy("give the replica a full sync", command, needs_supervisor=True)
+        action = "compare the keys, and if the primary's values are right, give the replica a full sync"
+        return Remedy(action, command, needs_supervisor=True)
     return remote_host_remedy(replica.bus_host, f"restart {replica.port} --resync")

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import redis
-from support.advice import advised_commands, follow_advice
+from support.advice import advised_commands, follow_advice, wait_for_report
 from support.command_line import CommandLine
 from support.crashes import crash_host
 from support.waiting import wait_until
@@ -101,6 +101,23 @@ def test_other_shards_serve_until_the_advised_repair(
     follow_advice(command_line, "cannot load its damaged", source="status", stdin="y\n")
     assert job_count(command_line) == jobs
     command_line.wait_until_healthy()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
+def test_advised_repair_of_two_copies_keeps_the_longer_one(
+    up: Up, command_line: CommandLine, index: int
+) -> None:
+    port = up(*AOF, nodes=2, replicas=1)
+    push_jobs(port, replicas=1)
+    crash_host(command_line)
+    damage(folder(command_line, port + index), "log")
+    for log in folder(command_line, port + 1 - index).glob("appendonlydir/*.incr.aof"):
+        log.write_bytes(log.read_bytes().replace(b"job 10 \r\n", bytes(9)))
+    assert "a shard is DOWN" in command_line.succeed("up", "--detach")
+    wait_for_report(command_line, "status", lambda output: output.count("cannot load its damaged") == 2)
+    follow_advice(command_line, "cannot load its damaged", source="status", stdin="y\n")
+    assert job_count(command_line) == 49
 
 
 @pytest.mark.extended

@@ -12,7 +12,7 @@ from pycluster.node.file_names import DAMAGED_SUFFIX
 from pycluster.node.set_aside import next_set_aside_path
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
-from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.remedies import (
     CommandFormatter,
@@ -79,21 +79,27 @@ def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[F
 
 def check_damaged_files(directory: ClusterDirectory, cluster: CheckContext) -> Iterator[Finding]:
     """Report the data files that this host's nodes could not load, unless a sync is replacing them."""
+    shards: dict[str, dict[NodePlan, list[Path]]] = {}
     for plan, reply in cluster.local_replies:
         if reply.link in ("up", "sync") or reply.is_loading:
             continue
         if paths := sorted(directory.node_directory(plan).glob(f"*{DAMAGED_SUFFIX}")):
-            names, logs = (
-                join_with_and([each.stem for each in paths]),
-                cluster.format_cmd(f"logs {plan.name}"),
-            )
+            record = cluster.view.get(plan.node_id)
+            shards.setdefault(plan.node_id if record is None else record.shard_id, {})[plan] = paths
+    for nodes in shards.values():
+        for plan, paths in nodes.items():
+            names = join_with_and([each.stem for each in paths])
+            logs, restart = (cluster.format_cmd(f"{command} {plan.name}") for command in ("logs", "restart"))
+            if len(nodes) > 1:
+                # The first node to restart would be promoted, even if the repair has cut most of its data.
+                restart = f"{cluster.format_cmd('down')} && {cluster.format_cmd('up --detach')}"
             problem = f"cannot load its damaged {names}, and has no primary to copy: see `{logs}`"
-            remedy = _repair_remedy(paths, cluster.format_cmd(f"restart {plan.name}"))
+            remedy = _repair_remedy([path for each in nodes.values() for path in each], restart)
             yield Finding("damaged-file", plan.name, problem, remedy, explains=(plan.node_id,))
 
 
 def _repair_remedy(paths: Sequence[Path], restart: str) -> Remedy:
-    """Return the remedy for all damaged files of a node, each of which prevents its promotion."""
+    """Return the remedy for all damaged files of a shard, each of which prevents a node's promotion."""
     moves = {
         path: shlex.join(("mv", str(path), str(next_set_aside_path(path.with_suffix(""))))) for path in paths
     }
