@@ -72,7 +72,7 @@ def test_intact_copy_replaces_a_damaged_one(up: Up, command_line: CommandLine, p
     assert f"{node}/" in output
     assert connect(port + 1 - index).role()[0] == "master"
     assert job_count(command_line) == JOBS
-    wait_until(lambda: list(node.glob("*.set-aside-1")), "the end of the damaged node's sync")
+    wait_until(lambda: any(node.glob("*.set-aside-1")), "the end of the damaged node's sync")
     assert not list(node.glob("*.damaged"))
     # The repaired node's own files now suffice.
     command_line.succeed("down")

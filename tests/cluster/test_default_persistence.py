@@ -152,10 +152,14 @@ def test_upgraded_cache_loads_its_snapshot_and_takes_no_more(
     assert (_persistence(port), redis.Redis(port=port).get("page")) == (CACHE, b"1")
 
 
+JOB_BYTES = 1 << 20
+"""More than a new AOF has allocated ahead."""
+
+
 def _store_that_cannot_save(ballast: Path, up: Callable[..., int]) -> redis.Redis:
     node = redis.Redis(port=up(nodes=1))
     fill_disk(ballast)
-    node.set("job", bytes(1 << 16))
+    node.set("job", bytes(JOB_BYTES))
     wait_until(lambda: node.info("persistence")["aof_last_write_status"] == "err", "a failed write")
     return node
 
@@ -165,12 +169,13 @@ def test_down_leaves_a_store_running_until_it_can_save(
 ) -> None:
     node = _store_that_cannot_save(ballast, up)
     refused = command_line.run("down")
-    assert (refused.returncode, "could not save its data: no space left" in refused.stderr) == (1, True)
-    assert node.strlen("job") == 1 << 16
+    assert refused.returncode == 1
+    assert "could not save its data: no space left" in refused.stderr.lower()
+    assert node.strlen("job") == JOB_BYTES
     ballast.unlink()
     wait_until(lambda: command_line.run("down").returncode == 0, "a stop")
     command_line.succeed("up", "--detach")
-    assert node.strlen("job") == 1 << 16
+    assert node.strlen("job") == JOB_BYTES
 
 
 @pytest.mark.extended
@@ -193,7 +198,7 @@ def test_signalled_supervisor_waits_for_space_or_for_a_second_signal(
     wait_until(lambda: not (supervisor.is_alive() or process.is_alive()), "the stop")
     if frees_space:
         command_line.succeed("up", "--detach")
-        assert node.strlen("job") == 1 << 16
+        assert node.strlen("job") == JOB_BYTES
 
 
 @pytest.mark.extended

@@ -115,7 +115,7 @@ def test_celery_drains_a_full_port_and_retries_a_task(cluster, client):
 
 @pytest.mark.extended
 def test_dramatiq_drains_a_full_port_and_retries_a_message(cluster, client):
-    attempts = Counter()
+    attempts = Counter[int]()
 
     def task(number, payload):
         attempts[number] += 1
@@ -124,7 +124,7 @@ def test_dramatiq_drains_a_full_port_and_retries_a_message(cluster, client):
         jobs.record(number)
 
     with closing(RedisBroker(url=cluster.redis_url)) as broker:
-        actor = dramatiq.actor(task, broker=broker, min_backoff=1)
+        actor = dramatiq.actor(broker=broker, min_backoff=1)(task)
         accepted = fill(lambda number: actor.send(number, PAYLOAD))
         worker = dramatiq.Worker(broker, worker_timeout=100, worker_threads=1)
         worker.start()

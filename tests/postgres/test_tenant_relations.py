@@ -37,7 +37,8 @@ def db(module_shop):
 
     def is_listed():
         db.sync()
-        return set(db._tracker.subscription.tenant_relations) == {"own", "part", "mixed"}
+        subscription = db._tracker.subscription
+        return subscription is not None and set(subscription.tenant_relations) == {"own", "part", "mixed"}
 
     wait_until(is_listed, "the follower to list the tenants' relations")
     return db

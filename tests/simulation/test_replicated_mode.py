@@ -4,6 +4,7 @@ The simulator checks S4 after every step, so each test also shows that no answer
 """
 
 from collections.abc import Callable
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -210,14 +211,14 @@ def test_map_records_the_settings_that_differ_from_the_hosts():
     assert (rules.ack_replicas, rules.fsync_always) == (1, True)
 
 
-def _commit_at_once(entry: ShardRecord, desired: tuple, *_args: object) -> ChangeInSyncSet | None:
+def _commit_at_once(entry: ShardRecord, desired: tuple[Any, ...], *_args: object) -> ChangeInSyncSet | None:
     change = ChangeInSyncSet(shard_id=entry.shard_id, entry_version=entry.entry_version, in_sync_set=desired)
     return None if desired == entry.in_sync_set else change
 
 
 def _committed_set_only(
-    node: SimulatedNode, entry: ShardRecord, awaited: Callable[..., list] = SimulatedNode.awaited_sets
-) -> list:
+    node: SimulatedNode, entry: ShardRecord, awaited: Callable[..., list[Any]] = SimulatedNode.awaited_sets
+) -> list[Any]:
     return awaited(node, entry)[:1]
 
 

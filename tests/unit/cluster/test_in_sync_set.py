@@ -7,7 +7,7 @@ from unit.cluster.plans import ALL_RUN_IDS, HOST_ID, incarnation_of, planned_clu
 
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.map.changes import ChangeInSyncSet
+from pycluster.cluster.map.changes import ChangeInSyncSet, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord, Incarnation, ShardRecord
 from pycluster.cluster.messages.incarnations import IncarnationReport, NodeDirective, ReplicationState
 from pycluster.cluster.messages.peers import HostReport
@@ -31,7 +31,7 @@ def two_host_map(*in_sync_set: Incarnation) -> ClusterMap:
 
 def decide(
     cluster_map: ClusterMap, ack_replicas: int, *, remote_exited: bool = False
-) -> ChangeInSyncSet | NodeDirective | None:
+) -> ChangeInSyncSet | PromotePrimary | NodeDirective | None:
     """Return the tracker's decision when all live replicas are up to date. If `remote_exited`, node 2 has
     exited.
     """
@@ -97,7 +97,7 @@ def test_last_in_sync_replica_is_removable_only_from_an_empty_shard() -> None:
     )
     incarnations.handle_report(HOST_ID, HostReport(seq=1, incarnations=(primary,), exited=()))
 
-    def decide_for(shard: ShardRecord) -> ChangeInSyncSet | NodeDirective | None:
+    def decide_for(shard: ShardRecord) -> ChangeInSyncSet | PromotePrimary | NodeDirective | None:
         return InSyncSetTracker().decide(
             shard,
             incarnations,

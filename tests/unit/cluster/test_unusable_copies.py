@@ -1,5 +1,7 @@
 """A failover promotes neither a node with damaged files nor an outdated copy of a cache."""
 
+from typing import Any
+
 import pytest
 from unit.cluster.one_host import HostHarness
 from unit.cluster.plans import incarnation_of
@@ -11,7 +13,7 @@ from pycluster.cluster.messages.incarnations import CleanShutdown
 FILES = {"replication_id": "a", "offset": 100, "data_version": 1, "keys_count": 1, "written_unix_ms": 1}
 
 
-def crashed(**options: object) -> HostHarness:
+def crashed(**options: Any) -> HostHarness:
     """Return a shard of two nodes that have both exited without a final position."""
     world = served(**options)
     world.exit_node(1)

@@ -39,6 +39,7 @@ class FakeShard(EngineStandIn):
     load_s: float = 0
     sync_s: float = 0
     catches_up: bool = True
+    has_damaged_files: bool = False
     has_up_to_date_replica: bool = False
     """Whether the node has an up-to-date replica, regardless of the coordinator's answers."""
     redirects_until_s: float = 0

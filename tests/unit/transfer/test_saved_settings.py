@@ -86,9 +86,11 @@ def test_ports_of_an_older_backup_are_derived_from_its_data_sets() -> None:
 
 def test_memory_limit_of_a_server_applies_only_to_the_port_that_receives_its_keys() -> None:
     stored = {"maxmemory": "40mb", "appendonly": "yes"}
-    manifest = Manifest(release="", unix_ms=0, source="redis://host:6379", data=(), settings=stored)
+    manifest = Manifest(
+        release="", unix_ms=0, source="redis://host:6379", data=(), settings=stored | {"hz": "20"}
+    )
     options, skipped = restore_options(cluster({}), manifest, [DataSet(plain_port=6379, parts=())])
-    assert (options, skipped) == (UpOptions(port_settings={6379: {"maxmemory": "40mb"}}), ["appendonly"])
+    assert (options, skipped) == (UpOptions(port_settings={6379: stored}), ["hz"])
 
 
 def test_restore_leaves_already_matching_settings_unchanged() -> None:
