@@ -143,6 +143,8 @@ def measure_ports_memory(benchmark: PortsMemory, setup: Setup) -> Measurements:
             port = deployment.ports[kind]
             _fill(benchmark, deployment, port, keys)
             wait_for(lambda: sum(map(_key_count, deployment.node_ports)) == 2 * keys, what="the replicas")
+            # A peer's forked rewrite would hold half of the PSS, in a process that is not counted.
+            wait_for(lambda: not any(map(_is_rewriting, deployment.node_ports)), what="the rewrites")
             time.sleep(IDLE_SETTLE_S)
             pss_bytes = deployment.pss_bytes()
         return keys * (benchmark.key_size + benchmark.value_size) / MEGABYTE / (pss_bytes / 1e9)
@@ -238,6 +240,11 @@ def _primary_port(node_port: int) -> int:
     """Return the port of the primary that owns `KEY`."""
     reply = send_inline(node_port, b"EXISTS", KEY.encode())
     return int(reply.rpartition(b":")[2]) if reply.startswith(b"-MOVED") else node_port
+
+
+def _is_rewriting(port: int) -> bool:
+    persistence = info(port, "persistence")
+    return "1" in (persistence["aof_rewrite_in_progress"], persistence["aof_rewrite_scheduled"])
 
 
 def _key_count(port: int) -> int:
