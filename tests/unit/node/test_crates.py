@@ -15,7 +15,8 @@ KEYSPACE_LAYERS = (
     # The representation of values and entries.
     "prefetch value hasher item header entry entry_builder cell encoding",
     # State that is independent of the tables.
-    "access_log deadlines defragment_state expiry_lag journal_state protection_state scheduled_flushes effects",
+    "access_log deadlines defragment_state expiry_lag journal_state protection_state scheduled_flushes",
+    "effects",
     "codec",
     # Hash tables, and the ownership of their entries.
     "segment table store entry_mut entry_table snapshot",
