@@ -171,4 +171,4 @@ class JournalFullError(PatternError):
 
 
 class StaleRingWarning(RuntimeWarning):
-    """A ``RingClient`` may return old values. The message names the cause and the remedy."""
+    """Never issued, because ``RingClient`` raises an error. Remains for programs that filter this warning."""

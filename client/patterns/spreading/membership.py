@@ -14,10 +14,9 @@ from typing import Any, Final
 
 from pycluster.client.address import Address
 from pycluster.client.commands import info
-from pycluster.client.errors import ClusterError, NoNodeReachableError, NoPermissionError, ResponseError
+from pycluster.client.errors import ClusterError, NoNodeReachableError, ResponseError, UsageError
 from pycluster.client.patterns.spreading.missed_writes import LEASE_MS, UNREACHABLE_ERRORS, raise_if_local
 from pycluster.client.patterns.spreading.ring import Ring
-from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.resp import encode
 from pycluster.runtime import clock
 
@@ -25,66 +24,35 @@ log = logging.getLogger(__name__)
 
 RECORD_KEY: Final = "ring:missed:membership"
 RUN_ID_KEY: Final = "ring:missed:run-id"
-WARNING_CHECK_INTERVAL_MS: Final = 1_000
-"""The time between the checks of a client that only warns."""
 
 
 class Membership:
-    """One client's access to the membership records. Thread-safe.
+    """One strict client's access to the membership records. Thread-safe.
 
     Args:
         ring: The servers.
         copies: How many servers store each key.
         execute: Runs a command on a server.
-        risks: Reports the findings.
     """
 
-    def __init__(
-        self, ring: Ring[Address], copies: int, execute: Callable[..., Any], risks: StaleRisks
-    ) -> None:
-        self._nodes, self._execute, self._risks = sorted(ring.weights), execute, risks
+    def __init__(self, ring: Ring[Address], copies: int, execute: Callable[..., Any]) -> None:
+        self._nodes, self._execute = sorted(ring.weights), execute
         servers = " ".join(f"{node}*{ring.weights[node]}" for node in self._nodes)
         self._member = encode(f"{servers} copies={copies}")
         self._lease_end_ms: int | None = None
 
     def check(self) -> None:
-        """Report each server that may hold old values. The result is cached for a lease."""
+        """Raise UsageError if a server may hold old values. A success is cached for a lease."""
         now_ms = clock.monotonic_ms()
-        if self._risks.is_accepted or (self._lease_end_ms is not None and now_ms < self._lease_end_ms):
+        if self._lease_end_ms is not None and now_ms < self._lease_end_ms:
             return
-        if self._risks.is_strict:
-            self._reserve()
-            self._on_each_server(self._check_run_id)
-            self._lease_end_ms = now_ms + LEASE_MS
-        elif len(self._nodes) == 2:  # no check could rule out old values, so it stores no records
-            self._risks.report(
-                "two servers",
-                "a ring of two servers can return old values after an outage, a restart or a change of its "
-                "servers; use three or more servers",
-            )
-        else:
-            self._lease_end_ms = now_ms + WARNING_CHECK_INTERVAL_MS
-            self._on_each_server(self._join)
-            self._on_each_server(self._check_run_id)
-
-    def _on_each_server(self, check: Callable[[Address], None]) -> None:
+        self._reserve()
         for node in self._nodes:
             try:
-                check(node)
-            except NoPermissionError as exc:
-                message = f"cannot check {node} for old values ({exc}); grant +info and ~ring:missed:*"
-                self._risks.report("denied", message, exc)
-            except (ClusterError, TimeoutError) as exc:
-                if self._risks.is_strict and not isinstance(exc, UNREACHABLE_ERRORS):
-                    raise
+                self._check_run_id(node)
+            except UNREACHABLE_ERRORS as exc:
                 log.debug("cannot check %s until the next lease: %s", node, exc)
-
-    def _join(self, node: Address) -> None:
-        """Register on a server even if it lists another ring, so that the clients of that ring notice."""
-        members = self._read_record(node)
-        if self._member not in members and len(members) < 2:  # every ring differs from one of two members
-            self._try_write(node, "SADD", RECORD_KEY, self._member)
-        self._report_other_ring(node, members)
+        self._lease_end_ms = now_ms + LEASE_MS
 
     def _check_run_id(self, node: Address) -> None:
         stored = self._execute(node, "GET", RUN_ID_KEY)
@@ -95,12 +63,14 @@ class Membership:
                 raise
             run_id = b""
         if not run_id:
-            self._risks.report("run ID", f"{node} has no run_id in INFO, so a restart may restore old values")
-        elif stored is None:
+            raise UsageError(
+                f"{node} has no run_id in INFO, so a restart may restore old values; "
+                "pass strict=False to accept them"
+            )
+        if stored is None:
             self._try_write(node, "SET", RUN_ID_KEY, run_id)
         elif encode(stored) != run_id:
-            self._risks.report(
-                "restored",
+            raise UsageError(
                 f"{node} has the data of an earlier process, so values may be old; "
                 f"flush it, or delete {RUN_ID_KEY} if it has lost no writes",
             )
@@ -142,18 +112,17 @@ class Membership:
                 raise_if_local(exc)
                 failed.append((node, exc))
                 continue
-            self._report_other_ring(node, members)
+            self._refuse_other_ring(node, members)
             is_registered[node] = bool(members)
         return is_registered, failed
 
     def _read_record(self, node: Address) -> set[bytes]:
         return set(map(encode, self._execute(node, "SMEMBERS", RECORD_KEY)))
 
-    def _report_other_ring(self, node: Address, members: set[bytes]) -> None:
+    def _refuse_other_ring(self, node: Address, members: set[bytes]) -> None:
         if others := members - {self._member}:
             other = min(others).decode(errors="replace")
-            self._risks.report(
-                "another ring",
+            raise UsageError(
                 f"{node} belongs to another ring ({other}), so values may be old; "
                 "use that ring, or stop its clients and flush all servers",
             )

@@ -34,7 +34,6 @@ from pycluster.client.errors import (
     is_local_timeout,
 )
 from pycluster.client.patterns.spreading.ring import Ring
-from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
 
@@ -60,7 +59,7 @@ class MissedWrites:
         copies: How many servers store each key.
         execute: Runs a command on a server.
         is_down: Returns whether a server is being skipped after a failure.
-        risks: Reports the use of a server whose sets cannot be read.
+        is_strict: If False, a server is used although its sets cannot be read.
     """
 
     def __init__(
@@ -69,15 +68,15 @@ class MissedWrites:
         copies: int,
         execute: Callable[..., Any],
         is_down: Callable[[Address], bool],
-        risks: StaleRisks,
+        is_strict: bool,
     ) -> None:
         self._ring, self._copies, self._execute, self._is_down = ring, copies, execute, is_down
         nodes = sorted(ring.weights)
         self._keepers = {
             node: (nodes[index + 1 :] + nodes[:index])[:KEEPERS_MAX] for index, node in enumerate(nodes)
         }
-        self._risks = risks
-        self._needs_seal = risks.is_strict or len(nodes) > 2
+        self._is_strict = is_strict
+        self._needs_seal = is_strict or len(nodes) > 2
         self._lease_end_ms: dict[Address, int] = {}
         self._markers: dict[Address, tuple[str, int]] = {}
         """A member that this client added to a server's sets, and the time by which it was added."""
@@ -161,8 +160,9 @@ class MissedWrites:
             # The flag is written after the seals, so it is read before them.
             flag = encode(self._execute(node, "GET", _flag_name(node)) or b"")
             seals = self._on_keepers(node, "SISMEMBER", _set_name(node), SEAL)
-        except NoPermissionError as exc:
-            self._warn_unchecked(node, exc)
+        except NoPermissionError:
+            if self._is_strict:
+                raise
             return []
         keepers = self._flag(node)
         was_sealed = not set(flag.split()).isdisjoint(keepers.split())
@@ -178,11 +178,6 @@ class MissedWrites:
         self._unsealed_until_ms.pop(node, None)
         unsealed = [keeper for keeper, is_sealed in seals.items() if not is_sealed]
         return unsealed if flag == keepers else [*unsealed, node]
-
-    def _warn_unchecked(self, node: Address, cause: Exception) -> None:
-        """Report that ``node`` is used although its sets cannot be read. A strict client raises ``cause``."""
-        message = f"{node} may return old values, because its missed writes cannot be read: {cause}"
-        self._risks.report("unreadable", message, cause)
 
     def _seal(self, node: Address, servers: list[Address]) -> None:
         """Seal the sets on ``servers``, and flag ``node`` if it is among them. It has no missed writes."""
@@ -219,9 +214,8 @@ class MissedWrites:
         except (ClusterError, TimeoutError) as exc:
             raise_if_local(exc)
             is_outage = isinstance(exc, UNREACHABLE_ERRORS)
-            if node in self._behind or (is_outage and self._needs_seal):
+            if self._is_strict or node in self._behind or (is_outage and self._needs_seal):
                 raise
-            self._warn_unchecked(node, exc)
             return []
         keys = list({encode(key) for batch in batches.values() for key in batch} - {SEAL})
         if keys:

@@ -11,7 +11,6 @@ from pycluster.client.options import Settings
 from pycluster.client.patterns.spreading.membership import Membership
 from pycluster.client.patterns.spreading.missed_writes import UNREACHABLE_ERRORS, MissedWrites, raise_if_local
 from pycluster.client.patterns.spreading.ring import Ring
-from pycluster.client.patterns.spreading.stale_risks import StaleRisks
 from pycluster.client.protocol.command_table import Access, CommandTable
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.runtime import clock
@@ -30,13 +29,10 @@ class RingClient:
     meantime are deleted (see :mod:`~pycluster.client.patterns.spreading.missed_writes`).
 
     Args:
-        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights. Changing them
-            without a flush can expose old values.
+        nodes: The ``(host, port)`` addresses, or a mapping of addresses to weights.
         copies: How many servers store each key. Reads try them in order until one has the key.
-        strict: How to handle a risk of old values: another ring has used a server, a server has restarted
-            with its data, or the ring has only two servers. True raises an error (in a ring of two, during
-            an outage), and False accepts the risk. The default logs each cause once and emits a
-            ``StaleRingWarning``.
+        strict: Raise an error instead of risking an old value: if another ring has used a server, if a server
+            has restarted with its data, or during an outage in a ring of two. False accepts old values.
         settings: See :class:`~pycluster.client.options.ClientOptions`.
     """
 
@@ -45,7 +41,7 @@ class RingClient:
         nodes: Iterable[tuple[str, int]] | Mapping[tuple[str, int], int],
         *,
         copies: int = 1,
-        strict: bool | None = None,
+        strict: bool | None = True,
         **settings: Unpack[Settings],
     ) -> None:
         weights = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, 1)
@@ -61,9 +57,9 @@ class RingClient:
         self._closed = False
         self._down_until_ms: dict[Address, int] = {}
         self._commands = CommandTable()
-        risks = StaleRisks(strict)
-        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down, risks)
-        self._membership = Membership(self.ring, copies, self._execute_unless_skipped, risks)
+        self._is_strict = strict is None or bool(strict)
+        self._missed = MissedWrites(self.ring, copies, self._execute_on, self._is_down, self._is_strict)
+        self._membership = Membership(self.ring, copies, self._execute_unless_skipped)
 
     def _new_clients(self) -> dict[Address, Cluster[bytes]]:
         return {node: Cluster(*node, **self._settings) for node in self.ring.weights}
@@ -181,8 +177,9 @@ class RingClient:
             raise NoNodeReachableError(list(zip(skipped, errors, strict=True))) from errors[-1]
 
     def _servers_of(self, key: Argument) -> list[Address]:
-        """Return all servers in the key's order. First check that only this ring has used them."""
-        self._membership.check()
+        """Return all servers in the key's order. A strict client first checks them for old values."""
+        if self._is_strict:
+            self._membership.check()
         return self.ring.nodes(encode(key), len(self.ring))
 
     def _is_down(self, node: Address) -> bool:

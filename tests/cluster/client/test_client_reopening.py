@@ -61,7 +61,7 @@ def test_sync_client_reopens_only_explicitly(pycluster_address):
 
 
 def test_ring_client_context_manager_is_reusable(pycluster_address):
-    ring = RingClient([pycluster_address])
+    ring = RingClient([pycluster_address], strict=False)
     for _ in range(2):
         with ring:
             assert ring.get("reopen:missing") is None

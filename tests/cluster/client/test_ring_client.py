@@ -25,7 +25,7 @@ def test_keys_are_sharded_and_remapped_when_a_server_dies() -> None:
     with StandaloneValkey() as first, StandaloneValkey() as second:
         servers = [first, second]
         nodes = [server.address for server in servers]
-        with RingClient(nodes) as ring, RingClient(nodes, copies=2) as copying:
+        with RingClient(nodes, strict=False) as ring, RingClient(nodes, copies=2, strict=False) as copying:
             for key in KEYS:
                 ring.set(key, key, ex=60)
             sizes = [
@@ -72,7 +72,7 @@ def test_local_timeout_is_neither_a_miss_nor_a_failed_server() -> None:
 def test_no_client_reads_a_stale_value_after_a_server_returns() -> None:
     with StandaloneValkey() as first, StandaloneValkey() as second:
         nodes = [first.address, second.address]
-        with RingClient(nodes) as writer, RingClient(nodes) as reader:
+        with RingClient(nodes, strict=False) as writer, RingClient(nodes, strict=False) as reader:
             changed, counted, unchanged = [key for key in KEYS if writer.ring.node(key) == second.address][:3]
 
             def outage() -> AbstractContextManager[object]:
@@ -131,7 +131,7 @@ def test_missed_write_survives_the_loss_of_one_set(servers: list[Address], is_ev
 
 
 def test_writer_deletes_its_missed_keys_if_the_only_set_is_evicted(servers: list[Address]) -> None:
-    with RingClient(servers[:2]) as writer, RingClient(servers[:2]) as reader:
+    with RingClient(servers[:2], strict=False) as writer, RingClient(servers[:2], strict=False) as reader:
         key = miss_a_write(writer, servers[0])
         send_command(servers[1], "DEL", f"ring:missed:{servers[0]}")
         assert (writer.get(key), reader.get(key)) == (None, None)
@@ -170,7 +170,7 @@ def test_new_client_does_not_use_a_server_whose_sets_are_unreachable(servers: li
 def test_fallback_write_raises_unless_all_sets_record_it(servers: list[Address]) -> None:
     with (
         StandaloneValkey() as fourth,
-        RingClient([*servers, fourth.address]) as writer,
+        RingClient([*servers, fourth.address], strict=False) as writer,
         unreachable(writer, servers[1]),
         pytest.raises(ClusterError, match="cannot record"),
     ):
@@ -185,7 +185,7 @@ def test_writer_keeps_values_written_after_another_client_caught_up(servers: lis
 
 
 def test_server_with_missed_writes_is_not_used_while_its_sets_are_unreachable(servers: list[Address]) -> None:
-    with RingClient(servers[:2]) as writer:
+    with RingClient(servers[:2], strict=False) as writer:
         key = miss_a_write(writer, servers[0])
         with unreachable(writer, servers[1]), pytest.raises(NoNodeReachableError):
             writer.get(key)
@@ -205,22 +205,20 @@ def test_fallback_server_that_missed_the_cleanup_returns_no_old_value(
             assert reader.get(key) is None
 
 
-def test_ring_of_two_warns_once_while_it_cannot_read_a_set(
-    servers: list[Address], caplog: pytest.LogCaptureFixture
-) -> None:
-    with RingClient(servers[:2]) as reader, unreachable(reader, servers[1]):
-        for _ in range(2):
-            reader._missed._lease_end_ms.clear()
+def test_ring_of_two_raises_while_it_cannot_read_a_set(servers: list[Address]) -> None:
+    with RingClient(servers[:2]) as reader:
+        for server in servers:
+            send_command(server, "FLUSHALL")
+        assert reader.get("absent") is None
+        reader._missed._lease_end_ms.clear()
+        with unreachable(reader, servers[1]), pytest.raises(NoNodeReachableError):
             reader.get("absent")
-    assert caplog.text.count(f"{servers[0]} may return old values") == 1
 
 
-@pytest.mark.filterwarnings("error::pycluster.client.StaleRingWarning")
-def test_ring_of_one_does_not_warn(servers: list[Address], caplog: pytest.LogCaptureFixture) -> None:
+def test_ring_of_one_needs_no_other_server(servers: list[Address]) -> None:
     send_command(servers[0], "FLUSHALL")
     with RingClient(servers[:1]) as ring:
         assert ring.get("absent") is None
-    assert "old values" not in caplog.text
 
 
 @pytest.mark.parametrize("change", ["added", "removed", "weight", "copies"])

@@ -1,7 +1,6 @@
 """`RingClient` returns a key's latest value or a miss, under random faults of in-memory servers."""
 
 import random
-import warnings
 from collections import Counter, defaultdict
 from functools import cache, partial
 from itertools import product
@@ -18,7 +17,7 @@ from pycluster.client.errors import (
     NoPermissionError,
     UsageError,
 )
-from pycluster.client.patterns import Ring, RingClient, StaleRingWarning
+from pycluster.client.patterns import Ring, RingClient
 from pycluster.client.patterns.spreading import missed_writes, ring_client
 from pycluster.client.patterns.spreading.membership import RECORD_KEY
 from pycluster.client.protocol.resp import Argument, encode
@@ -29,8 +28,6 @@ STEPS = 200
 KEYS = ["a", "b", "c"]
 SERVERS_MAX = 5
 NODES = [Address("host", port) for port in (1, 2, 3)]
-
-pytestmark = pytest.mark.filterwarnings("ignore::pycluster.client.StaleRingWarning")
 
 
 @cache
@@ -112,7 +109,7 @@ class Scenario:
         self.reads: Counter[str] = Counter()
 
     def new_client(self) -> RingClient:
-        return RingClient(self.nodes, copies=self.copies)
+        return RingClient(self.nodes, copies=self.copies, strict=False)
 
     def run(self) -> None:
         for step in range(1, STEPS):
@@ -175,7 +172,7 @@ class StrictScenario(Scenario):
     """Strict clients, which also run with different rings, with and without a flush."""
 
     def new_client(self) -> RingClient:
-        return RingClient(self.nodes, copies=self.copies, strict=True)
+        return RingClient(self.nodes, copies=self.copies)
 
     def inject_fault(self) -> None:
         everyone = [*self.nodes, *self.spare_nodes]
@@ -306,14 +303,14 @@ def test_excluded_server_is_used_again_when_an_intact_set_returns(monkeypatch: p
     assert client.get("key") == b"value"
 
 
-def expose_old_value(servers: Servers, cause: str, strict: bool | None) -> RingClient:
+def expose_old_value(servers: Servers, cause: str, **options: Any) -> RingClient:
     """Return a client for which "key" has an old value."""
     nodes = NODES[:2] if cause == "ring of two" else NODES
-    writer = RingClient(nodes, strict=strict)
+    writer = RingClient(nodes, **options)
     owner, other = writer.ring.nodes("key", 2)
     writer.set("key", "old")
     if cause == "another ring":
-        RingClient([other], strict=strict).set("key", "new")
+        RingClient([other], **options).set("key", "new")
     elif cause == "earlier process":
         snapshot = servers.data[owner].copy()
         writer.set("key", "new")
@@ -325,53 +322,43 @@ def expose_old_value(servers: Servers, cause: str, strict: bool | None) -> RingC
         servers.data[other].clear()
         servers.down = set()
     servers.sleep(2)
-    return RingClient(nodes, strict=strict)
+    return RingClient(nodes, **options)
 
 
-@pytest.mark.parametrize("strict", [None, False])
 @pytest.mark.parametrize("cause", ["another ring", "earlier process", "ring of two"])
-def test_old_value_causes_one_warning_unless_accepted(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, cause: str, strict: bool | None
-) -> None:
-    servers = Servers(monkeypatch)
-    reader = expose_old_value(servers, cause, strict)
-    caplog.clear()
-    with warnings.catch_warnings(record=True, action="always") as caught:
-        for _ in range(2):
-            assert reader.get("key") == b"old"
-            servers.sleep(2)
-    expected = [] if strict is False else [(StaleRingWarning, True)]
-    assert [(each.category, cause in str(each.message)) for each in caught] == expected
-    assert caplog.messages == [str(each.message) for each in caught]
+def test_old_value_is_returned_only_with_strict_false(monkeypatch: pytest.MonkeyPatch, cause: str) -> None:
+    assert expose_old_value(Servers(monkeypatch), cause, strict=False).get("key") == b"old"
+    for options in ({}, {"strict": None}):
+        with pytest.raises(ClusterError):
+            expose_old_value(Servers(monkeypatch), cause, **options).get("key")
 
 
 def test_strict_client_refuses_a_restored_server_until_it_is_flushed(monkeypatch: pytest.MonkeyPatch) -> None:
     servers = Servers(monkeypatch)
-    reader = expose_old_value(servers, "earlier process", strict=True)
+    reader = expose_old_value(servers, "earlier process")
     with pytest.raises(UsageError, match="earlier process"):
         reader.get("key")
     servers.data[reader.ring.node("key")].clear()
     assert reader.get("key") is None
 
 
-def test_default_client_warns_if_it_may_not_check_for_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_raises_if_it_may_not_check_for_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
     Servers(monkeypatch).denied_command = "INFO"
-    with pytest.warns(StaleRingWarning, match=r"grant \+info"):
-        assert RingClient(NODES).get("key") is None
+    with pytest.raises(NoPermissionError):
+        RingClient(NODES).get("key")
 
 
-def test_outage_and_empty_restart_of_one_of_three_servers_cause_no_warning(
+def test_outage_and_empty_restart_of_one_of_three_servers_cause_no_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     servers = Servers(monkeypatch)
     client = RingClient(NODES)
     owner = client.ring.node("key")
-    with warnings.catch_warnings(action="error"):
-        client.set("key", "old")
-        servers.down = {owner}
-        client.set("key", "new")
-        servers.down = set()
-        servers.data[owner].clear()
-        servers.restarts[owner] += 1
-        servers.sleep(2)
-        assert client.get("key") is None
+    client.set("key", "old")
+    servers.down = {owner}
+    client.set("key", "new")
+    servers.down = set()
+    servers.data[owner].clear()
+    servers.restarts[owner] += 1
+    servers.sleep(2)
+    assert client.get("key") is None
