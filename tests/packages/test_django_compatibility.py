@@ -8,7 +8,6 @@ import datetime
 import decimal
 import fractions
 import time
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -20,7 +19,7 @@ from django.core.cache.backends.redis import RedisCache as DjangoCache
 from django.test.utils import override_settings
 from django_redis.cache import RedisCache  # type: ignore[import-untyped]
 
-from pycluster.client.errors import ClusterError
+from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.options import Settings
 from pycluster.client.patterns import LockError
 from pycluster.client.patterns.django import ClusterCache
@@ -137,7 +136,7 @@ UNSUPPORTED = {
     "c.set('k', 1, 1000, 1, server)": "error",
     "c.delete_pattern('*', 1, 'other')": "error",
     "c.lock('job').acquire(token='mine')": "error",
-    "bool(c.lock('job', client=server))": "warning",
+    "bool(c.lock('job', client=server))": "error",
 }
 
 
@@ -173,13 +172,9 @@ def evaluate(case: str, cache: Any, server: Any) -> tuple[Any, dict[str, Any]]:
         **{each.__name__: each for each in (about, held, in_thread, inside)},
     }
     try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("error", RuntimeWarning)
-            result = eval(case, names)
+        result = eval(case, names)
     except LockError, redis.exceptions.LockError:
         result = "LockError"
-    except RuntimeWarning:
-        result = "warning"
     except (ClusterError, redis.RedisError, AttributeError, TypeError, ValueError) as error:
         result = "not found" if "not found" in str(error) else "error"
     state = {}
@@ -227,10 +222,8 @@ def test_timeouts_of_djangos_backend_have_the_same_effect(compare):
         assert ours == theirs, case
 
 
-def test_unknown_lock_argument_warns(compare):
-    assert (
-        compare("c.lock('job', expire=60)")[0][0] == compare("c.alock('job', expire=60)")[0][0] == "warning"
-    )
+def test_unknown_lock_argument_is_refused(compare):
+    assert compare("c.lock('job', expire=60)")[0][0] == compare("c.alock('job', expire=60)")[0][0] == "error"
 
 
 @pytest.mark.parametrize(
@@ -295,8 +288,8 @@ def test_options_are_parsed_from_strings():
         assert cache.near_cache is None
         with override_settings(DJANGO_REDIS_IGNORE_EXCEPTIONS=text):
             assert not backend()._ignore_exceptions
-    with pytest.warns(RuntimeWarning, match="enabled as true"):
-        assert backend(enabled="perhaps").enabled
+    with pytest.raises(UsageError, match="option ignore_exceptions"):
+        backend(ignore_exceptions="flase")
 
 
 @pytest.mark.parametrize("scheme", ["redis", "rediss"])

@@ -1,6 +1,5 @@
 """The base of the Django cache backend: cluster access and outage handling."""
 
-import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, Self
@@ -10,7 +9,6 @@ from django.core.cache.backends.base import (
     DEFAULT_TIMEOUT,
     MEMCACHE_MAX_KEY_LENGTH,
     BaseCache,
-    CacheKeyWarning,
     default_key_func,
 )
 
@@ -142,12 +140,11 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return name
 
     def _validate_version(self, version: object) -> None:
-        """Warn about a version whose keys ``clear`` would mistake for those of another ``KEY_PREFIX``."""
+        """Refuse a version whose keys ``clear`` would mistake for those of another ``KEY_PREFIX``."""
         if isinstance(self.version, int) and not str(version).removeprefix("-").isdecimal():
-            message = (
-                f"clear() may keep the keys of version {version!r}; use integers, or make VERSION a string"
+            raise UsageError(
+                f"clear() would keep the keys of version {version!r}; use integers, or make VERSION a string"
             )
-            warnings.warn(message, CacheKeyWarning, stacklevel=4)
 
     def validate_key(self, key: Any) -> None:
         # Django's check is slow, so it sees only the keys that it may warn about.

@@ -458,7 +458,7 @@ class ClusterCache(Backend):
             blocking: If False and the lock is held, ``acquire()`` returns False and a ``with`` block raises
                 LockTimeoutError, both immediately.
             thread_local: If False, another thread can extend and release the lock through this object.
-            others: ``sleep`` has no effect, because a release wakes the waiters. Any other argument warns.
+            others: Only ``sleep`` is accepted. It has no effect, because a release wakes the waiters.
         """
         with defer_forks():
             from pycluster.client.patterns.django.lock import CacheLock, lock_settings

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import warnings
 import weakref
 from collections.abc import Mapping
 from types import SimpleNamespace
@@ -12,6 +11,7 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.cluster import Cluster
 from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.connections.gevent_support import ThreadLocal
+from pycluster.client.errors import UsageError
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
 from pycluster.client.patterns.locks.lock import AsyncLock, Lock, start_renewal, stop_renewal
@@ -28,11 +28,10 @@ _task_locks: Final[weakref.WeakKeyDictionary[asyncio.Task[Any], set[Held]]] = we
 
 
 def lock_settings(timeout: Any, blocking_timeout: Any, others: Mapping[str, Any]) -> dict[str, Any]:
-    """Translate django-redis lock arguments to `Lock` arguments, and warn about the unsupported ones."""
+    """Translate django-redis lock arguments to `Lock` arguments. Raises UsageError for any other."""
     # A release wakes the waiters, so they need no `sleep` between attempts.
-    if ignored := others.keys() - {"sleep", *(["client"] if others.get("client") is None else [])}:
-        message = f"ignoring unsupported lock arguments: {', '.join(sorted(ignored))}"
-        warnings.warn(message, RuntimeWarning, stacklevel=3)
+    if unsupported := others.keys() - {"sleep", *(["client"] if others.get("client") is None else [])}:
+        raise UsageError(f"unsupported lock arguments: {', '.join(sorted(unsupported))}; remove them")
     return {
         "ttl": to_seconds(timeout) if timeout else LOCK_TTL_DEFAULT_S,
         "renew": not timeout,

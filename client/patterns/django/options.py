@@ -1,10 +1,10 @@
 """Parses a cache's settings once per process, because under ASGI Django creates a backend per request."""
 
-import warnings
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 import attrs
+from django.utils.safestring import SafeString
 
 from pycluster.client.errors import UsageError
 from pycluster.client.forks import defer_forks
@@ -22,14 +22,29 @@ from pycluster.client.patterns.values.serializers import (
 from pycluster.client.patterns.values.values import COMPRESS_ABOVE_DEFAULT_BYTES, ValueCodec
 from pycluster.client.url import SETTING_PARSERS, URL_SEPARATOR, parse_bool
 
+_SAFE_STRING_SUFFIX: Final = b"\n"
+
 
 class _DjangoJsonSerializer(JsonSerializer):
+    """JSON that also keeps a value that is a ``SafeString``, which the ``{% cache %}`` tag stores.
+
+    Trailing whitespace marks such a value, so other JSON readers get a plain string.
+    """
+
     _advice = """cache JSON types only, or add "serializer": "pickle" to the cache's OPTIONS"""
+
+    def dumps(self, value: Any) -> bytes:
+        if type(value) is SafeString:
+            return super().dumps(str.__str__(value)) + _SAFE_STRING_SUFFIX
+        return super().dumps(value)
+
+    def loads(self, data: bytes) -> Any:
+        value = JsonSerializer.loads(self, data)
+        return SafeString(value) if type(value) is str and data.endswith(_SAFE_STRING_SUFFIX) else value
 
 
 SERIALIZERS: Final[Mapping[str, Serializer]] = {
-    # Templates and REST frameworks produce subclasses of str and dict.
-    "json": _DjangoJsonSerializer(exact=False),
+    "json": _DjangoJsonSerializer(),
     "msgpack": MSGPACK,
     "pickle": PICKLE,
 }
@@ -141,11 +156,9 @@ def parse_text(name: str, value: Any) -> Any:
     try:
         return parse(value)
     except ValueError as exc:
-        if parse is not parse_bool or (value and name == "near_cache"):
-            raise UsageError(f"invalid value for the cache option {name}: {exc}") from exc
-        if value:
-            warnings.warn(f"treating the cache option {name} as true: {exc}", RuntimeWarning, stacklevel=2)
-        return bool(value)
+        if parse is parse_bool and not value:
+            return False
+        raise UsageError(f"invalid value for the cache option {name}: {exc}") from exc
 
 
 def split_location(location: object) -> list[str]:

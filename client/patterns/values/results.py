@@ -86,8 +86,8 @@ class ResultCodec:
             sorted(b" %x" % id(one) for one in annotated.definitions)
         )
         classes = ClassTable(annotated)
-        self._writers: Memo[tuple[bool, bool], StateWriter] = Memo(
-            lambda mode: StateWriter(classes, has_bytes=mode[0], is_exact=mode[1])
+        self._writers: Memo[bool, StateWriter] = Memo(
+            lambda has_bytes: StateWriter(classes, has_bytes=has_bytes)
         )
         self._parser = _TreeParser(exact_reader(classes))
 
@@ -138,7 +138,7 @@ class ResultCodec:
 
     def _dump_state(self, serializer: Serializer, value: Any) -> bytes:
         is_msgpack = serializer.code == MSGPACK.code
-        tree = self._writers[is_msgpack, getattr(serializer, "is_exact", True)].write(value)
+        tree = self._writers[is_msgpack].write(value)
         if is_msgpack:
             return MSGPACK.dump_tree(tree, big_integer_node)
         return _encode_json(tree).encode("utf-8", "surrogatepass")

@@ -39,29 +39,17 @@ class Serializer(Protocol):
 
 
 class JsonSerializer:
-    """JSON. Rejects values that JSON would silently change: tuples, subclasses, non-string keys and NaN.
-
-    Args:
-        exact: If False, subclasses are accepted and are read back as their base types.
-    """
+    """JSON. Rejects values that JSON would silently change: tuples, subclasses, non-string keys and NaN."""
 
     code = b"j"
     _advice = 'return JSON types only, or create the cache with serializer="msgpack" or "pickle"'
 
-    def __init__(self, *, exact: bool = True) -> None:
-        self.is_exact = exact
-
     def dumps(self, value: Any) -> bytes:
         try:
-            text = _encode_json(value)
-            data = text.encode("utf-8")
+            data = _encode_json(value).encode("utf-8")
             # A miss returns the loader's value and a hit returns the decoded value, so the two values must
             # not differ.
-            round_trips = (
-                has_only_plain_types(value, _JSON_SCALAR_TYPES)
-                if self.is_exact
-                else _scan_json(text, 0)[0] == value
-            )
+            round_trips = has_only_plain_types(value, _JSON_SCALAR_TYPES)
         except (TypeError, ValueError, RecursionError) as exc:
             raise SerializationError(value, f"{_describe_unsupported(value) or exc}; {self._advice}") from exc
         if not round_trips:

@@ -60,11 +60,10 @@ class StateWriter:
     Args:
         classes: The classes that may appear.
         has_bytes: Whether the tree may contain bytes.
-        is_exact: If False, other subclasses of JSON's types are stored as their base types.
     """
 
-    def __init__(self, classes: ClassTable, *, has_bytes: bool, is_exact: bool) -> None:
-        self._classes, self._is_exact = classes, is_exact
+    def __init__(self, classes: ClassTable, *, has_bytes: bool) -> None:
+        self._classes = classes
         self._scalars = SCALAR_TYPES | {bytes} if has_bytes else SCALAR_TYPES
         self._writers: Memo[type, Write] = Memo(self._writer_for)
 
@@ -83,15 +82,11 @@ class StateWriter:
             return self._write_datetime
         if name is not None:
             return lambda one: self._write_parts(name, one)
-        if not self._is_exact and issubclass(kind, dict | list) and not has_declared_fields(kind):
-            return lambda one: self.write(dict(one) if isinstance(one, dict) else list(one))
-        if (reason := self._classes.refusal(kind)) is None:
-            if not self._classes.register(tag := class_tag(kind), kind):
-                raise RefusedTypeError(kind, "has the name of another class")
-            return _enum_writer(tag, kind) if issubclass(kind, enum.Enum) else self._object_writer(tag, kind)
-        if not self._is_exact and (base := builtin_base(kind)) and base.kind in (str, int, float):
-            return base.extract
-        raise RefusedTypeError(kind, reason)
+        if (reason := self._classes.refusal(kind)) is not None:
+            raise RefusedTypeError(kind, reason)
+        if not self._classes.register(tag := class_tag(kind), kind):
+            raise RefusedTypeError(kind, "has the name of another class")
+        return _enum_writer(tag, kind) if issubclass(kind, enum.Enum) else self._object_writer(tag, kind)
 
     def _write_list(self, items: list[Any]) -> Any:
         if (kinds := set(map(type, items))) <= self._scalars:

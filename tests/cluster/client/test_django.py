@@ -179,11 +179,22 @@ def test_arbitrary_objects_require_opting_in_to_pickle(scripted: tuple[str, int]
     plain = ClusterCache(url(scripted), {})
     with pytest.raises(SerializationError, match="""add "serializer": "pickle" to the cache's OPTIONS"""):
         plain.set("response", HttpResponse("hello"))
-    plain.set("fragment", SafeString("<b>"))
-    plain.set("row", OrderedDict(a=1))
-    assert [plain.get("fragment"), plain.get("row")] == ["<b>", {"a": 1}]
     with pytest.raises(UsageError, match="json, msgpack, pickle"):
         ClusterCache(url(scripted), {"OPTIONS": {"serializer": "yaml"}})
+
+
+def test_json_returns_the_type_that_was_stored_or_refuses_the_value(scripted: tuple[str, int]) -> None:
+    plain = ClusterCache(url(scripted), {"KEY_PREFIX": "exact"})
+    for text in (SafeString("<b>"), "<b>\n"):
+        plain.set("fragment", text)
+        assert (plain.get("fragment"), type(plain.get("fragment"))) == (text, type(text))
+    fragment = plain.cached(60, key="rendered")(lambda: SafeString("<b>"))
+    assert [type(fragment()) for _ in range(2)] == [SafeString, SafeString]
+    for value in (OrderedDict(a=1), [SafeString("<b>")]):
+        with pytest.raises(SerializationError, match="pickle"):
+            plain.set("subclass", value)
+    with pytest.raises(SerializationError, match="SafeString"):
+        plain.cached(60, key="nested")(lambda: [SafeString("<b>")])()
 
 
 def test_unpicklable_value_raises_a_pickle_error(cache: ClusterCache) -> None:

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from client_servers.django_backend import BACKEND
 from client_servers.django_backend import cache as cache
-from django.core.cache import CacheKeyWarning
 from django.test.utils import override_settings
 
 from pycluster.client import Cluster
@@ -166,9 +165,8 @@ def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster
         assert client.keys() == [b"orders"]
 
 
-@pytest.mark.filterwarnings("error::django.core.cache.CacheKeyWarning")
 @pytest.mark.parametrize(("default", "version"), [(1, "2"), (1, -3), ("stable", "beta")])
-def test_recognised_version_is_cleared_without_a_warning(with_plain_port, default, version):
+def test_recognised_version_is_cleared(with_plain_port, default, version):
     cache = ClusterCache(with_plain_port.url, {"KEY_PREFIX": "versions", "VERSION": default})
     cache.set("page", 1, version=version)
     cache.set_many({"other": 2}, version=version)
@@ -177,8 +175,8 @@ def test_recognised_version_is_cleared_without_a_warning(with_plain_port, defaul
 
 
 @pytest.mark.parametrize(("method", "args"), [("set", ("page", 1)), ("set_many", ({"page": 1},))])
-def test_version_that_clear_would_keep_causes_a_warning(cache, method, args):
-    with pytest.warns(CacheKeyWarning, match="version 'beta'"):
+def test_version_that_clear_would_keep_is_refused(cache, method, args):
+    with pytest.raises(UsageError, match="version 'beta'"):
         getattr(cache, method)(*args, version="beta")
 
 

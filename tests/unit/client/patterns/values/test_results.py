@@ -40,7 +40,7 @@ from pycluster.client.patterns import JSON, MSGPACK, PICKLE, Cache, Serializatio
 from pycluster.client.patterns.values.annotations import return_type
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.patterns.values.results import FunctionResults, ResultCodec, codec_of_loader
-from pycluster.client.patterns.values.serializers import Codec, JsonSerializer, Serializer
+from pycluster.client.patterns.values.serializers import Codec, Serializer
 from pycluster.client.patterns.values.state_writer import COLUMN_LENGTH_MIN
 from pycluster.client.patterns.values.values import ValueCodec
 
@@ -426,15 +426,11 @@ def test_unknown_tag_is_unreadable(tag: Any) -> None:
         ResultCodec(User).loads(Codec(JSON), entry)
 
 
-def test_inexact_json_stores_unannotated_subclasses_as_base_types() -> None:
-    serializer = JsonSerializer(exact=False)
-    for hint, value, expected in (
-        (Any, OrderedDict(a=SafeString("b")), {"a": "b"}),
-        (Account, Account(SafeString("b")), Account("b")),
-        (SafeString, SafeString("b"), SafeString("b")),
-    ):
-        restored = ResultCodec(hint).loads(Codec(serializer), store(hint, value, serializer))
-        assert state_of(restored) == state_of(expected)
+def test_subclass_of_a_json_type_is_refused_unless_an_annotation_names_it() -> None:
+    for hint, value in ((Any, OrderedDict(a=SafeString("b"))), (Account, Account(SafeString("b")))):
+        with pytest.raises(SerializationError, match="SafeString"):
+            store(hint, value)
+    assert type(ResultCodec(SafeString).loads(Codec(JSON), store(SafeString, SafeString("b")))) is SafeString
 
 
 def test_annotations_may_name_classes_that_only_type_checkers_import() -> None:
