@@ -1,4 +1,4 @@
-"""A result is not stored if its loader reads a followed table that its declared rows omit."""
+"""A result is not stored if its loader reads a table that its declared rows omit."""
 
 import contextlib
 import io
@@ -45,6 +45,11 @@ def assert_needs_orders(shop, caplog, loader):
 )
 def test_read_by_a_function_or_an_unusual_statement(shop, caplog, query):
     assert_needs_orders(shop, caplog, query)
+
+
+def test_read_of_a_table_that_is_not_followed(shop, caplog):
+    reads = shop.cached("SELECT count(*) FROM keyless, counters", depends=[shop.db.rows("public.counters")])
+    assert_not_cached(reads, caplog, "public.keyless, which its `depends` omits")
 
 
 def test_read_by_a_function_with_its_own_search_path(shop, caplog):

@@ -17,19 +17,21 @@ _EMAIL_DOMAIN: Final = re.compile(r"(?<=\w)@[\w-]+(?:\.[\w-]+)+")
 
 
 def check_declared(load: Load, subscription: Subscription | None, names: Sequence[str]) -> None:
-    """Reject a load whose declared rows omit a followed table. For any other omitted table, only warn.
+    """Reject a load whose declared rows omit a table of a followed database.
+
+    A table of another database, which has no ``subscription``, is an input that only the TTL bounds.
 
     ``names`` holds the table's full name, followed by those of its ancestors.
     """
     declared = {one.selection.table for one in load.declared}
     if not declared.isdisjoint(name for full in names for name in (full, full.partition(".")[2])):
         return
-    if subscription is not None and not subscription.tables_by_name.keys().isdisjoint(names):
+    if subscription is not None:
         _reject_omitted(load, names[0])
     else:
         load.declared[0].tracker.warn_once(
-            f"{load.name} reads {names[0]}, which its `depends` omits and which is not followed, so its "
-            "results can be stale; follow the table and add it"
+            f"{load.name} reads {names[0]} in a database that its `depends` omits, so changes to that table "
+            "show only after the TTL; follow that database and add the table"
         )
 
 
