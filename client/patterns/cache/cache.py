@@ -135,8 +135,8 @@ class Cache:
         near: A near cache that keeps local copies of hot values in this process.
         enabled: If False, functions are always called and nothing is cached, which is useful in tests. Can be
             changed later. With ``PYCLUSTER_NO_CACHE=1`` in the environment, every cache starts disabled.
-        outage: If the cache cannot be read, "allow" calls the loader, whose database may lack pending
-            write-behind changes. "raise" raises the error instead.
+        outage: If the cache cannot be read, "allow" calls the loader, and "raise" raises the error. The
+            default is "allow", or "raise" once a ``WriteBehind`` uses this cache.
         verify_hits: The share of hits, from 0 to 1, that also run their loader. If its result differs, the
             caller gets that result. If no invalidation explains the difference, the value is deleted, logged
             and reported as a :class:`StaleHit` event.
@@ -154,7 +154,7 @@ class Cache:
         compress_above: int | None = COMPRESS_ABOVE_DEFAULT_BYTES,
         near: NearCache | None = None,
         enabled: bool = True,
-        outage: CacheOutage = "allow",
+        outage: CacheOutage | None = None,
         verify_hits: float = 0.0,
     ) -> None:
         self.prefix, self.near, self.enabled = prefix, near, enabled and not is_switched_off()
@@ -166,17 +166,23 @@ class Cache:
             values,
             cluster.breaker,
             threading.Event,
-            outage=outage,
+            outage="allow" if outage is None else outage,
             waiters=self._driver.waiters,
             **wait_limits(cluster.options),
         )
-        self._read_through.new_runner = functools.partial(self._driver.runner, self._read_through.budget)
         self.store = Store(prefix, values, self._read_through.flights)
-        self._outage = OutagePolicy.from_mode(cluster, outage)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
         self._verifier = (
             None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
         )
+        self._chosen_outage = outage
+        self._set_default_outage("allow")
+
+    def _set_default_outage(self, default: CacheOutage) -> None:
+        """Apply this behaviour in an outage, unless the user has chosen one."""
+        outage, read_through = self._chosen_outage or default, self._read_through
+        self._outage, read_through.may_bypass = OutagePolicy(self.breaker, outage), outage == "allow"
+        read_through.new_runner = functools.partial(self._driver.runner, read_through.budget)
 
     def cached[**P, R](
         self,

@@ -29,7 +29,7 @@ class WriteBehind:
     a time. Exiting the block flushes the remaining changes.
 
     The database lags behind the journal, so a pending change overwrites a later direct write to its row.
-    Readers that bypass the cache get the old row, as in an outage unless the cache has ``outage="raise"``.
+    In an outage, a loader would get the old row, so reads through ``cache`` raise the error by default.
 
     Changes that come from a backup, or from a snapshot after a crash, may be older than their rows. The
     writer sets them aside and logs a warning; see :meth:`recovered`.
@@ -174,4 +174,6 @@ def _make_intake(
 ) -> ChangeIntake:
     key, codec = f"{cache.prefix}journal:{name}", cache.store.values.codec
     journal = Journal(key, codec, cache._driver.waiters, batch, interval, pending_max, cache.prefix)
-    return ChangeIntake(journal, cache.store, to_milliseconds(ttl, "ttl"))
+    intake = ChangeIntake(journal, cache.store, to_milliseconds(ttl, "ttl"))
+    cache._set_default_outage("raise")
+    return intake

@@ -333,6 +333,19 @@ def test_unreadable_unwritten_value_raises_until_it_is_written(
         assert reader.get_or_load("a", lambda: database.read("a"), 60) == 2
 
 
+def test_cache_with_write_behind_reads_no_old_row_in_an_outage_unless_allowed() -> None:
+    with Cluster("127.0.0.1", free_port(), retries_max=0) as cluster:
+        default, allowing = Cache(cluster), Cache(cluster, outage="allow")
+        row = default.cached(60)(lambda: "old")
+        assert row() == "old"
+        for cache in (default, allowing):
+            WriteBehind(cache, "rows", lambda _: None, ttl=60)
+        for read in (row, lambda: default.get("a"), lambda: default.get_or_load("a", lambda: "old", 60)):
+            with pytest.raises(ClusterError):
+                read()
+        assert allowing.get_or_load("a", lambda: "old", 60) == "old"
+
+
 def test_outage_raise_never_falls_back_to_the_database() -> None:
     with Cluster("127.0.0.1", free_port(), retries_max=0) as cluster:
         strict = Cache(cluster, outage="raise")
