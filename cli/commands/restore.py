@@ -89,10 +89,15 @@ if TYPE_CHECKING:
 @click.option(
     "--replace",
     is_flag=True,
-    help="Overwrite keys, functions, search indexes, index aliases and users that the target already has.",
+    help="Overwrite keys, functions, search indexes and index aliases that the target already has.",
 )
 @click.option("--missing", is_flag=True, help="Restore only what is missing from the target.")
 @click.option("--settings", is_flag=True, help="Also apply the backup's settings and open its ports.")
+@click.option(
+    "--users",
+    is_flag=True,
+    help="Restore all of the backup's users, including deleted users and replaced passwords.",
+)
 @click.option("--dry-run", "is_dry", is_flag=True, help="Show what would change, without changing anything.")
 @yes_option
 def restore(
@@ -109,6 +114,7 @@ def restore(
     replace: bool,
     missing: bool,
     settings: bool,
+    users: bool,
     is_dry: bool,
     yes: bool,
 ) -> None:
@@ -119,8 +125,8 @@ def restore(
     and all targets are checked before anything changes. FILE is a zip archive of a backup, or an RDB file.
 
     Keys that were deleted after the backup return, including cached values and sessions. A data set that has
-    keys gets none of the Python client's tags and locks. Deleted users return too, unless --match is given. A
-    warning names them first, and on a terminal the command asks for confirmation.
+    keys gets none of the Python client's tags and locks. Without --users, no existing user changes, and
+    users are created only if the target has no keys or --settings is given, and has not deleted them.
 
     \b
     Examples:
@@ -165,6 +171,7 @@ def restore(
                 missing=missing or (bool(lost) and not replace),
                 lost=lost,
                 settings=settings,
+                users=users,
                 accepts_evictions=yes,
                 dry_run=is_dry,
             )

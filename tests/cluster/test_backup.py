@@ -100,7 +100,7 @@ def test_backup_restores_into_a_different_node_count_under_write_load(
         target_args = ("--dir", str(cluster.directory))
         with BackgroundWriter(cluster, "new") as writer:
             # The writer starts before the restore, and its keys are newer than the backup.
-            done = run("restore", str(backup), *target_args, "--only", "slots", "--missing")
+            done = run("restore", str(backup), *target_args, "--only", "slots", "--missing", "--users")
             assert (done.returncode, "has changed" in done.stderr) == (0, False), done.stderr
             output = done.stdout
             assert "function libraries restored: greetings" in output
@@ -281,11 +281,12 @@ def test_restore_skips_users_if_any_target_keyspace_has_data(tmp_path: Path) -> 
             redis.Redis.from_url(cluster.plain_url) as plain,
         ):
             plain.set("old", 1)
-            assert "skipped the default user" in succeed(*target_args)
+            assert "the target has keys (--users restores them): default" in succeed(*target_args)
             assert slots.get("new") == b"1"
             plain.flushall()
+            slots.flushall()
             output = succeed(*target_args, "--plain-port", plain_port_of(cluster))
-            assert "skipped existing users, which all ports share: default" in output
+            assert "without a password (--users restores them): default" in output
             with redis.Redis.from_url(cluster.plain_url) as new_client:
                 assert new_client.get("new") == b"1"
 

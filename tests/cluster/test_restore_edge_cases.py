@@ -144,17 +144,18 @@ def test_deleted_and_changed_users_are_named_before_anything_changes(
 
     with open_backup(str(tmp_path / "backup"), sys.stdin.buffer) as backup:
         targets = resolve_targets(cluster.directory, backup.manifest.data, None)
-        plan = RestorePlan(targets=targets, replace=True)
+        plan = RestorePlan(targets=targets, replace=True, users=True)
         with pytest.raises(click.Abort):
             RestoreRun(backup, plan, print, lambda _done, _total: None, decline).run()
     [[created, reset]] = [each.losses for each in impacts]
     assert created.endswith("even if they were deleted after the backup: deleted")
     assert reset.endswith("to the backup's: disabled")
     restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--replace")
+    assert "users restored" not in run(*restore, "--match", "other").stdout
+    restore = (*restore, "--users")
     warnings = f"warning: {created}\nwarning: {reset}\n"
     assert warnings in run(*restore, "--dry-run").stderr
     assert (slots.get("key"), slots.acl_getuser("deleted")) == (b"new", None)
-    assert "users" not in run(*restore, "--match", "*").stderr
     assert warnings in run(*restore).stderr
     for name in ("deleted", "disabled"):
         run("acl", "delete", name, "--dir", cluster.directory)
@@ -239,9 +240,8 @@ def test_rules_for_unknown_commands_are_skipped(cluster: LocalCluster, slots: An
     run("doctor", "--dir", cluster.directory)
     with server(require_program("redis-server"), tmp_path) as older:
         # Skipping the denied category could give bob more permissions than he had on the source.
-        assert (
-            "user bob cannot be restored" in run("restore", backup, "--to", address(older), status=1).stderr
-        )
+        failed = run("restore", backup, "--to", address(older), "--users", status=1)
+        assert "user bob cannot be restored" in failed.stderr
         assert older.acl_users() == ["ada", "default"]
         check_ada(older)
 

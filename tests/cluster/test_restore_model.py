@@ -286,7 +286,7 @@ def test_resumed_restore_completes_the_users(tmp_path: Path, uses_url: bool) -> 
         subject.succeed(backup, tmp_path / "backup")
         subject.succeed(acl, *(("delete", name) if uses_url else ("set", name, "nopass")))
         client.flushall()
-        options = [tmp_path / "backup", *(["--to", cluster.url] if uses_url else [])]
+        options = [tmp_path / "backup", "--users", *(["--to", cluster.url] if uses_url else [])]
         steps = iter(range(uses_url))
         with pytest.MonkeyPatch.context() as monkeypatch:
             interrupt_after(monkeypatch, lambda: next(steps, None) is None)

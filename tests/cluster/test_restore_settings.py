@@ -113,11 +113,11 @@ def test_restore_settings_rebuilds_ports_and_a_port_restore_stays_in_scope(
     command_line.succeed("up", "--appendonly", "yes", "--user", "app on >new ~* +@all")
     output = command_line.succeed("restore", folder, "--only", str(jobs), "--replace", "--settings")
     assert "other ports: appendonly" in output
-    assert "skipped existing users, which all ports share: app" in output
+    assert "(--users restores them): app" in output
     command_line.succeed("up", "--user", "app on >newer ~* +@all")
     succeed("backup", f"{folder}2", "--from", f"127.0.0.1:{jobs}")
     command_line.succeed("up", "--user", "app on >new ~* +@all")
-    assert "share: app" in succeed("restore", f"{folder}2", "--to", f"127.0.0.1:{jobs}", "--replace")
+    assert "them): app" in succeed("restore", f"{folder}2", "--to", f"127.0.0.1:{jobs}", "--replace")
     with redis.Redis(port=jobs, username="app", password="new") as client:
         assert client.config_get("appendonly") == {"appendonly": "yes"}
     assert "lower durability" in command_line.succeed("restore", folder, "--settings", "--dry-run")

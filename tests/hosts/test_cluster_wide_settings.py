@@ -81,7 +81,9 @@ def test_rerunning_up_updates_all_hosts_unless_their_settings_differ(
     assert [host.node().acl_users() for host in (first, second)] == [["ada", "default", "eve"]] * 2
     first.cli.succeed("backup", str(tmp_path / "backup"))
     first.cli.succeed("acl", "delete", "ada")
-    assert "users restored: ada" in second.cli.succeed("restore", str(tmp_path / "backup"))
+    assert "has deleted them" in second.cli.succeed("restore", str(tmp_path / "backup"))
+    assert [host.node().acl_users() for host in (first, second)] == [["default", "eve"]] * 2
+    assert "users restored: ada" in second.cli.succeed("restore", str(tmp_path / "backup"), "--users")
     assert [host.node().acl_users() for host in (first, second)] == [["ada", "default", "eve"]] * 2
     # After `unset`, each host reverts to its own value, and `up` on another host does not change it.
     first.cli.succeed("config", "unset", "maxmemory")

@@ -47,21 +47,19 @@ def load_functions(client: Cluster[bytes], codes: Sequence[str]) -> None:
             raise_first_error(client.execute_all("FUNCTION", "LOAD", "REPLACE", source))
 
 
-def users_to_restore(
-    backup: Sequence[str], existing: Sequence[str], *, replace: bool, is_new: bool
-) -> list[str]:
-    """Return the ACL lines, without the ``user`` prefix, of the users to create or replace in the target.
+def differing_users(backup: Sequence[str], existing: Sequence[str]) -> list[str]:
+    """Return the backup's ACL lines, without the ``user`` prefix, that the target does not have.
 
     An unmodified default user is ignored, so restoring a passwordless backup does not remove the target's
-    password. Unless the target ``is_new``, its default user is never changed, because clients are using it.
+    password.
     """
-    users = {user_name(line): line for line in _normalize_user_lines(existing)}
-    preserved = {name for name in users if not replace} | (set() if is_new else {DEFAULT_USER})
-    return [
-        line
-        for line in _normalize_user_lines(backup)
-        if user_name(line) not in preserved and users.get(user_name(line)) != line
-    ]
+    present = {*_normalize_user_lines(existing)}
+    return [line for line in _normalize_user_lines(backup) if line not in present]
+
+
+def defined_users(existing: Sequence[str]) -> set[str]:
+    """Return the names in these ACL lines, except for an unmodified default user."""
+    return {*map(user_name, _normalize_user_lines(existing))}
 
 
 def users_on_all_nodes(client: Cluster[bytes], backup: Sequence[str], existing: Sequence[str]) -> list[str]:
@@ -82,17 +80,18 @@ def describe_user_changes(restored: Sequence[str], existing: Sequence[str]) -> l
     if created := [name for name in names if name not in known]:
         changes.append(
             "the restore creates these users with their passwords, even if they were deleted after the "
-            f"backup: {_list_names(created)}"
+            f"backup: {list_user_names(created)}"
         )
     if replaced := [name for name in names if name in known]:
         changes.append(
             "the restore resets the passwords and rules of these users to the backup's: "
-            f"{_list_names(replaced)}"
+            f"{list_user_names(replaced)}"
         )
     return changes
 
 
-def _list_names(names: Sequence[str]) -> str:
+def list_user_names(names: Sequence[str]) -> str:
+    """Join at most `USER_NAMES_SHOWN_MAX` names."""
     omitted_count = len(names) - USER_NAMES_SHOWN_MAX
     return ", ".join(names[:USER_NAMES_SHOWN_MAX]) + (
         f" and {omitted_count} more" if omitted_count > 0 else ""

@@ -28,9 +28,10 @@ class RestorePlan:
         path: the target's cluster directory, or None if the target was given by URL.
         patterns: restore only matching keys, and no functions, indexes or users. Empty restores everything.
         lost: restore only these slots and ports, and no users. Empty restores everything.
-        replace: overwrite what already exists in the target.
+        replace: overwrite what already exists in the target, except for users.
         missing: keep what already exists in the target.
         settings: also apply the backup's settings.
+        users: restore all of the backup's users, even with `patterns` or `lost`.
         accepts_evictions: only warn if the restored keys cause evictions in a target that has data.
         dry_run: report without changing anything.
     """
@@ -42,12 +43,13 @@ class RestorePlan:
     replace: bool = False
     missing: bool = False
     settings: bool = False
+    users: bool = False
     accepts_evictions: bool = False
     dry_run: bool = False
 
     @property
     def is_port_restore(self) -> bool:
-        """Whether only ports are restored, so that shared settings and existing users must not change."""
+        """Whether only ports are restored, so that shared settings and the default user must not change."""
         return all(data.plain_port for data, _endpoint in self.targets)
 
     def slots_of(self, data: DataSet) -> int:

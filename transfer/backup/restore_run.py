@@ -116,7 +116,7 @@ class RestoreRun:
                 self._inspect_target(clients, data, endpoint, change) for data, endpoint in plan.targets
             ]
             existing_users, users = tuple[str, ...](), list[str]()
-            if not (plan.patterns or plan.lost):
+            if plan.users or not (plan.patterns or plan.lost):
                 existing_users = fetch_users(targets[0].client)
                 is_new = not cluster_has_data(plan, targets)
                 users = self._users.users_to_restore(targets[0].client, existing_users, is_new=is_new)
@@ -131,7 +131,7 @@ class RestoreRun:
             if change and not plan.dry_run:
                 change.commit()
                 self._targets = [self._reconnect(clients, each, change) for each in self._targets]
-            # Users come first, because a resumed restore finds keys and must not change the default user.
+            # Users come first, because a resumed restore finds keys, and then creates no users.
             # With a URL they come last, because they may invalidate the URL's credentials.
             if plan.path is not None:
                 self._restore_users(users, existing_users)

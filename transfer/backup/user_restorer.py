@@ -1,31 +1,72 @@
 """Selects, checks and applies the users of a backup."""
 
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
 
 import attrs
 
 from pycluster.client import Cluster
+from pycluster.cluster.map.cluster_settings import ClusterSettings
+from pycluster.cluster.map.deleted_users import horizon_of
 from pycluster.cluster.map.setting_changes import ChangeSettings
 from pycluster.runtime.parsing.text import split_on_spaces
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.changes.checks.user_limits import check_restored_users
 from pycluster.supervisor.changes.cluster_wide_change import submit
 from pycluster.supervisor.configuration.user_rules import apply_user_rules
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
+from pycluster.supervisor.directory.start_file import load_last_start
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.wording import join_truncated
 from pycluster.transfer.backup.functions_and_users import (
     acl_rule_error,
+    defined_users,
+    differing_users,
+    list_user_names,
     set_users,
     users_on_all_nodes,
-    users_to_restore,
     without_unknown_rules,
 )
 from pycluster.transfer.backup.reader import Backup
 from pycluster.transfer.backup.restore_plan import RestorePlan
-from pycluster.transfer.backup.sources import info
+
+
+@attrs.frozen(kw_only=True)
+class TargetUsers:
+    """Decides which users a restore may create without `--users`.
+
+    Attributes:
+        defined: The target's users, except for an unmodified default user.
+        settings: The target's cluster-wide settings, or None if they do not record its users.
+        former: The users that this host's options have defined. On a single host, they leave no tombstone.
+        accepts_users: The target has no keys, or is being rebuilt with `--settings`.
+        accepts_default_user: No client can be using the default user, because the whole target is new.
+    """
+
+    defined: Collection[str]
+    settings: ClusterSettings | None
+    former: Collection[str] = ()
+    accepts_users: bool
+    accepts_default_user: bool
+
+    def refusal(self, name: str) -> str:
+        """Return the reason to skip the backup's user `name`, or an empty string."""
+        entry = self.settings and self.settings.find(USER_SETTING_PREFIX + name)
+        is_known = bool(entry) or name in self.former
+        if name in self.defined or (is_known and name == DEFAULT_USER):
+            return "the target has other passwords or rules for them"
+        if is_known:
+            return "the target has deleted them"
+        if not self.accepts_users:
+            return "the target has keys"
+        if name == DEFAULT_USER and not self.accepts_default_user:
+            return "the target's clients may be using them without a password"
+        if self.settings is None or horizon_of(self.settings):
+            return "the target may have deleted them, and has no complete record of its deletions"
+        return ""
 
 
 @attrs.define
@@ -41,18 +82,11 @@ class UserRestorer:
     def users_to_restore(self, client: Cluster[bytes], existing: Sequence[str], *, is_new: bool) -> list[str]:
         """Return the ACL lines to apply, given the target's `existing` lines. Report the skipped users."""
         backup = self._backup.manifest.users
-        differing = users_to_restore(backup, existing, replace=True, is_new=True)
-        if len(differing) < len(backup) and self._cluster_without_acl_file() is None:
+        if self._plan.users and defined_users(backup) and self._cluster_without_acl_file() is None:
             existing = users_on_all_nodes(client, backup, existing)
-        # A URL can name a port too. Only ports with their own shard report `node_id`.
-        is_port = self._plan.is_port_restore or (
-            self._plan.path is None and "node_id" in info(client, client.primaries[0], "default")
-        )
-        lines = users_to_restore(
-            backup, existing, replace=self._plan.replace and not is_port, is_new=is_new and not is_port
-        )
-        skipped = [user_name(line) for line in sorted({*differing} - {*lines})]
-        self._report_skipped(skipped, is_port=is_port, is_new=is_new)
+        lines = differing_users(backup, existing)
+        if lines and not self._plan.users:
+            lines = self._without_revoked(lines, existing, is_new=is_new)
         if lines and (path := self._plan.path) is not None:
             with control.require_supervisor(path, "its users and settings cannot be changed"):
                 control.request(open_cluster(path)[0].control_socket, {"t": "Ping"})
@@ -77,19 +111,23 @@ class UserRestorer:
                 "or configuration file"
             )
 
-    def _report_skipped(self, names: Sequence[str], *, is_port: bool, is_new: bool) -> None:
-        """Report the users that differ from the backup's and stay unchanged."""
-        if names and is_port:
-            self._report(f"skipped existing users, which all ports share: {join_truncated(names)}")
-            return
-        if DEFAULT_USER in names and not is_new:
-            self._report(
-                "skipped the default user, because the target has keys: it keeps its own password and rules, "
-                "which differ from the backup's"
-            )
-            names = [name for name in names if name != DEFAULT_USER]
-        if names:
-            self._report(f"the target keeps its own users, unless you use --replace: {join_truncated(names)}")
+    def _without_revoked(self, lines: Sequence[str], existing: Sequence[str], *, is_new: bool) -> list[str]:
+        """Return the lines that cannot undo a revocation in the target, and report the others."""
+        directory = self._cluster_without_acl_file()
+        target = TargetUsers(
+            defined=defined_users(existing),
+            settings=directory and load_cluster_map(directory).settings,
+            former=_former_users(directory) if directory else (),
+            accepts_users=is_new or self._plan.settings,
+            accepts_default_user=is_new and not self._plan.is_port_restore,
+        )
+        skipped = defaultdict[str, list[str]](list)
+        for name in map(user_name, lines):
+            if reason := target.refusal(name):
+                skipped[reason].append(name)
+        for reason, names in skipped.items():
+            self._report(f"skipped users, because {reason} (--users restores them): {list_user_names(names)}")
+        return [line for line in lines if not target.refusal(user_name(line))]
 
     def _cluster_without_acl_file(self) -> ClusterDirectory | None:
         """Return the target's directory, or None if users must be set on each node individually."""
@@ -116,6 +154,11 @@ class UserRestorer:
         if removed:
             self._warn(f"user {name}: skipped rules for unknown commands: {join_truncated(removed)}")
         return line
+
+
+def _former_users(directory: ClusterDirectory) -> set[str]:
+    history = load_last_start(directory, open_cluster(directory.path)[1]).users
+    return {*history.declared, *history.superseded, *history.revoked}
 
 
 def _entries(lines: Sequence[str]) -> dict[str, str]:

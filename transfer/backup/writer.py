@@ -1,8 +1,10 @@
 """Writes a backup to a folder, which gets its final name only when complete, or to a stream."""
 
 import contextlib
+import errno
 import hashlib
 import os
+import stat
 import time
 import zipfile
 from abc import ABC, abstractmethod
@@ -20,6 +22,8 @@ from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manif
 
 CHECKSUM_FILE_NAME = "SHA256SUMS"
 """The checksum file, in the format of ``sha256sum --check``."""
+FILE_MODE = 0o600
+"""A backup contains all values and the hashes of all passwords."""
 PAGE_CACHE_DROP_BYTES = 8 << 20
 _PARTIAL_SUBDIR_NAME = "backup" + PARTIAL_SUFFIX
 _IGNORED_NAMES = (_PARTIAL_SUBDIR_NAME, "lost+found")
@@ -146,9 +150,7 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
     @contextmanager
     def _open(self, name: str) -> Iterator[Output]:
         folder = self._folder.descriptor
-        # An existing folder keeps its permissions, so the files themselves must be private.
-        mode = 0o600 if self._is_in_place else 0o666
-        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=folder)
+        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE, dir_fd=folder)
         try:
             # Chunks are large, so buffering would only add a copy.
             with os.fdopen(descriptor, "wb", buffering=0) as file:
@@ -227,6 +229,16 @@ class _UncachedFile:
                 os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def _make_private(descriptor: int) -> None:
+    """Restrict a file that the shell has created, unless it is another user's or its mode is fixed."""
+    if stat.S_ISREG(os.fstat(descriptor).st_mode):
+        try:
+            os.fchmod(descriptor, FILE_MODE)
+        except OSError as exc:
+            if exc.errno not in (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS):
+                raise
+
+
 class StreamWriter(BackupWriter, AbstractContextManager["StreamWriter"]):
     """Writes an uncompressed zip archive to a non-seekable descriptor."""
 
@@ -234,6 +246,7 @@ class StreamWriter(BackupWriter, AbstractContextManager["StreamWriter"]):
 
     def __init__(self, descriptor: int) -> None:
         super().__init__()
+        _make_private(descriptor)
         self._output = _WriteAllFile(open(descriptor, "wb", buffering=0, closefd=False))  # noqa: SIM115
         self._archive = zipfile.ZipFile(cast("IO[bytes]", self._output), "w", zipfile.ZIP_STORED)
 
@@ -247,7 +260,7 @@ class StreamWriter(BackupWriter, AbstractContextManager["StreamWriter"]):
     @contextmanager
     def _open(self, name: str) -> Iterator[Output]:
         entry = zipfile.ZipInfo(name, time.localtime()[:6])
-        entry.external_attr = 0o600 << 16
+        entry.external_attr = FILE_MODE << 16
         with self._archive.open(entry, "w", force_zip64=True) as file:
             yield file
 

@@ -1,5 +1,6 @@
 """Backup files: written atomically, and rejected if incomplete or corrupt."""
 
+import errno
 import gzip
 import io
 import json
@@ -231,6 +232,20 @@ def test_backup_does_not_inherit_the_permissions_of_a_leftover_folder(tmp_path: 
     with DirectoryWriter(tmp_path / "backup") as writer:
         writer.finish(MANIFEST)
     assert (tmp_path / "backup").stat().st_mode & 0o777 == 0o700
+
+
+def test_backup_files_are_private(folder: Path, archive: Path) -> None:
+    assert {path.stat().st_mode & 0o777 for path in (*folder.iterdir(), archive)} == {0o600}
+
+
+def test_archive_is_written_where_modes_cannot_change(
+    monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    def refuse(*_args: object) -> None:
+        raise PermissionError(errno.EPERM, "the file system has no modes")
+
+    monkeypatch.setattr(os, "fchmod", refuse)
+    assert check(str(request.getfixturevalue("archive"))) == MANIFEST
 
 
 def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Path) -> None:
