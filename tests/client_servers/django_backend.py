@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from support.django_settings import configure_django
 
-from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.django import ClusterCache, cached
 
 BACKEND = "pycluster.client.patterns.django.ClusterCache"
 PICKLE = {"OPTIONS": {"serializer": "pickle"}}
@@ -18,6 +18,7 @@ def cache(scripted: tuple[str, int]) -> Iterator[ClusterCache]:
     backend = ClusterCache(url(scripted), {"KEY_PREFIX": "site[1]", **PICKLE})
     yield backend
     backend.clear()
+    cached._registries.clear()  # the next test may give its functions the same keys
 
 
 def url(address: tuple[str, int]) -> str:

@@ -405,7 +405,9 @@ def test_automatic_dependency_is_on_the_filtered_rows(kind):
             return async_to_sync(cached)(user) if kind == "async" else cached(user)
 
     counted, user = CountedReads(), next(users)
-    cached = cache.cached(600, key="automatic:{user}", depends=db)(load_async if kind == "async" else load)
+    cached = cache.cached(600, key=f"automatic:{kind}:{{user}}", depends=db)(
+        load_async if kind == "async" else load
+    )
     counted.function = call
     counted.warm()
     for buyer, expected in ((next(users), (True, [])), (user, (False, ["tea"]))):

@@ -1,6 +1,5 @@
 """Detects cached functions whose keys would collide."""
 
-import logging
 import re
 from typing import Any
 
@@ -9,8 +8,6 @@ import attrs
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.cache.naming import FunctionName
-
-log = logging.getLogger(__name__)
 
 
 @attrs.frozen
@@ -66,18 +63,11 @@ class FunctionRegistry:
         self._fingerprints[name.text] = fingerprint
 
     def add_template(self, template: str, function: str) -> None:
-        """Register a function with an explicit key template, and warn if another function uses the same
-        template.
-
-        This is not an error, because the functions may share their results on purpose.
-        """
+        """Register a function with a key template. Raises UsageError if another function has its keys."""
         function = function.partition("[")[0]  # strip the captured values
         other = self._templates.setdefault(re.sub(r"{[^{}]*}", "{}", template), function)
         if other != function:
-            log.warning(
-                "%s and %s share cached results because both use the key %r; use distinct keys if "
-                "they return different data",
-                other,
-                function,
-                template,
+            raise UsageError(
+                f"{other} and {function} would return each other's results, because both use the key "
+                f"{template!r}; give each its own key, and a common tag if one call must invalidate both"
             )

@@ -225,7 +225,7 @@ def test_same_slot_key_hashes_to_the_slot_of_the_original(name: str) -> None:
     assert key_slot(other.encode()) == key_slot(name.encode())
 
 
-def test_functions_that_share_a_key_log_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+def test_functions_that_share_a_key_are_refused() -> None:
     cache = Cache(Cluster("127.0.0.1", 1), prefix="shared:")
 
     class Account:
@@ -239,15 +239,12 @@ def test_functions_that_share_a_key_log_a_warning(caplog: pytest.LogCaptureFixtu
         def orders(self) -> list[int]:
             return []
 
-        assert caplog.records == []
-
-        @cache.cached(ttl=60, key="account:{self.id}")
         def mail(self) -> str:
             return "ada@example.org"
 
-    assert [record.message.count("Account.") for record in caplog.records] == [2]
+    with pytest.raises(UsageError, match=r"Account\.name and .*Account\.mail would return each other's"):
+        cache.cached(ttl=60, key="account:{self.id}")(Account.mail)
     cache.cached(ttl=60, key="account:{self.id}")(vars(Account)["name"].__wrapped__)
-    assert len(caplog.records) == 1
 
 
 make_enum: Any = enum.Enum
