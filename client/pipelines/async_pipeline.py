@@ -23,8 +23,8 @@ class AsyncPipeline[V: (bytes, str)](QueuedCommands[V], OperationRunner):
     """A queue of commands that are sent to all their nodes at once. Use it from one task only.
 
     A pipeline saves round trips but is not atomic: other clients' commands may be interleaved. Commands for
-    the same slot run in order, unless the slot migrates in the meantime. A command that covers all shards,
-    such as a search or ``flushall``, runs after all earlier commands and before all later ones.
+    the same key run in order. A command that covers all shards, such as a search or ``flushall``, runs after
+    all earlier commands and before all later ones.
 
     Typed commands return a handle whose ``result()`` returns the typed reply after :meth:`execute`.
     """
