@@ -248,12 +248,12 @@ class ClusterConfig(Topology):
         """Return a copy whose nodes share the memory budget `cache`, replacing `maxmemory`. "0" removes the
         budget.
 
-        A `noeviction` policy is dropped unless `keeps_policy` is set.
+        The first budget drops a `noeviction` policy, unless `keeps_policy` is set. A new size keeps it.
         """
         if cache == "0":
             return attrs.evolve(self, cache="")
         settings = {name: value for name, value in self.given.items() if name != "maxmemory"}
-        if settings.get("maxmemory-policy") == "noeviction" and not keeps_policy:
+        if settings.get("maxmemory-policy") == "noeviction" and not (keeps_policy or self.cache):
             del settings["maxmemory-policy"]
         return attrs.evolve(self, settings=settings, cache=cache)
 

@@ -10,8 +10,6 @@ from pycluster.cluster.messages.findings import Remedy
 from pycluster.node.settings.layers import Source
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.memory import (
-    NOEVICTION,
-    POLICY_SETTING,
     SHARE_BYTES_MIN,
     is_cache_policy,
     recommended_budget_bytes,
@@ -96,12 +94,6 @@ class LimitAdvice:
         options = [f"{config.port_option(port)} {port},maxmemory={size}"] if port else []
         if self.cache_mib:
             options.append(f"--cache {self.cache_mib}mb")
-            if (
-                config.resolved.source(POLICY_SETTING) is Source.HOST
-                and config.settings[POLICY_SETTING] == NOEVICTION
-            ):
-                # `--cache` alone would make the nodes evict.
-                options.append(f"--{POLICY_SETTING} {NOEVICTION}")
         return f"up {' '.join(options)}" if options else ""
 
 

@@ -89,6 +89,11 @@ def test_later_options_override_earlier_ones() -> None:
     assert ports.port_settings == {6380: {"maxmemory-policy": "allkeys-lru", "maxmemory-samples": "10"}}
 
 
+def test_new_cache_size_keeps_noeviction() -> None:
+    config = make_config().with_cache_budget("400mb").with_settings({"maxmemory-policy": "noeviction"})
+    assert limits(config.with_cache_budget("800mb")) == {0: ("200mb", "noeviction")}
+
+
 def test_running_nodes_receive_only_their_changed_settings() -> None:
     before = make_config(ports="6379 6380,maxmemory=100mb")
     after = before.with_cache_budget("400mb").with_port_settings({6380: {"maxmemory": ""}})
