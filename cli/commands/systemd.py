@@ -75,8 +75,8 @@ def systemd(*, user: str, command: tuple[str, ...]) -> None:
             f"cannot generate a unit for {name!r}: COMMAND must be one of {', '.join(SERVICE_TYPES)}"
         )
     data_directory = validate_options(name, options)
-    for note in (*cache_dir_warnings(Path(sys.prefix)), *password_warnings(name, options)):
-        click.echo(note, err=True)
+    check_permanent_installation(Path(sys.prefix))
+    check_no_passwords(name, options)
     program, *arguments = program_args()
     folder = _directory_value(Path.cwd())
     click.echo(
@@ -117,22 +117,19 @@ def validate_options(name: str, options: list[str]) -> Path:
         return Path(context.params["path"] or ".")
 
 
-def cache_dir_warnings(environment: Path) -> list[str]:
-    """Warn if the Python environment is inside a cache directory, as with `uvx` and `pipx run`."""
+def check_permanent_installation(environment: Path) -> None:
+    """Raise `InputError` if the Python environment is in a cache directory, as with `uvx` and `pipx run`."""
     # Both tools mark their caches with this file. uv also puts the file in every environment, so check only
     # the parent directories.
-    if not any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
-        return []
-    return [
-        f"the unit runs pycluster from {environment}, which is deleted when that cache is cleaned: "
-        "install pycluster permanently, for example with `uv tool install`, and generate the unit "
-        "again"
-    ]
+    if any(os.access(folder / "CACHEDIR.TAG", os.F_OK) for folder in environment.resolve().parents):
+        raise InputError(
+            f"the unit would run pycluster from {environment}, which is deleted when that cache is cleaned: "
+            "install pycluster permanently, for example with `uv tool install`"
+        )
 
 
-def password_warnings(name: str, options: list[str]) -> list[str]:
-    """Warn about each option that contains a password, as unit files are world-readable."""
-    notes = []
+def check_no_passwords(name: str, options: list[str]) -> None:
+    """Raise `InputError` if an option contains a password, because unit files are world-readable."""
     flags = [
         word.lstrip("-")
         for each in load_command(name).params
@@ -146,11 +143,10 @@ def password_warnings(name: str, options: list[str]) -> list[str]:
             alternative = "use #DIGEST instead of >PASSWORD, or --aclfile FILE"
         else:
             continue
-        notes.append(
-            f"the unit contains the password of --{option.name}, and every user can read unit "
+        raise InputError(
+            f"the unit would contain the password of --{option.name}, and every user can read unit "
             f"files: {alternative}"
         )
-    return notes
 
 
 def program_args() -> list[str]:

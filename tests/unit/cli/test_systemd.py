@@ -57,8 +57,8 @@ def test_unit_waits_for_the_data_disk_and_raises_the_file_limit(unit, tmp_path: 
 
 
 def test_arguments_are_escaped_in_exec_start(unit) -> None:
-    command = unit("up", "--nodes", "3", "--replicas", "0", "--requirepass", 'a b%h$HOME"\\')[0]["ExecStart"]
-    assert command.endswith(' up --nodes 3 --replicas 0 --requirepass "a b%%h$$HOME\\"\\\\"')
+    command = unit("up", "--backup-dir", 'a b%h$HOME"\\')[0]["ExecStart"]
+    assert command.endswith(' up --backup-dir "a b%%h$$HOME\\"\\\\"')
 
 
 @pytest.mark.parametrize(
@@ -103,21 +103,22 @@ def test_option_validation_has_no_side_effects(unit, tmp_path: Path, args: tuple
         (("node", "--user", "app on >sesame ~* +@all"), "--aclfile FILE"),
     ],
 )
-def test_password_in_the_unit_file_causes_a_hint(unit, args: tuple[str, ...], hint: str) -> None:
+def test_password_in_the_unit_file_is_refused(unit, args: tuple[str, ...], hint: str) -> None:
     fields, errors = unit(*args)
-    assert "sesame" in fields["ExecStart"]
+    assert fields == {}
     assert hint in errors
     assert "sesame" not in errors
 
 
-def test_installation_in_a_cache_directory_causes_warning(
+def test_installation_in_a_cache_directory_is_refused(
     unit, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "CACHEDIR.TAG").touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     assert unit("witness")[1] == ""
     monkeypatch.setattr(sys, "prefix", str(tmp_path / "archive-v0" / "abc"))
-    assert "uv tool install" in unit("witness")[1]
+    fields, errors = unit("witness")
+    assert (fields, "uv tool install" in errors) == ({}, True)
 
 
 def run_in(directory: Path, monkeypatch, capfd, *args: str):
