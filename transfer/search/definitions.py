@@ -78,16 +78,19 @@ def _read_each(names: Iterable[bytes]) -> CommandSteps[Definitions]:
             definitions.unreadable[name] = f"its definition cannot be read: {exc}"
             continue
         try:
-            definitions.aliases |= dict.fromkeys((yield ("FT.ALIASLIST", name)), name)
-        except ResponseError:
-            lacks_aliases = True
-        try:
             dump = reply_to_dict((yield ("FT.SYNDUMP", name)))
             definitions.synonyms[name] = {(group, word) for word, groups in dump.items() for group in groups}
         except ResponseError as exc:
             # A server without the command has no synonyms.
             if not is_unknown_command(exc.message):
-                definitions.warnings.append(f"synonyms, if any, are not copied: FT.SYNDUMP failed: {exc}")
+                # Without its synonyms, the index would return fewer matches than the source's.
+                del definitions.indexes[name]
+                definitions.unreadable[name] = f"its synonyms cannot be read: {exc}"
+                continue
+        try:
+            definitions.aliases |= dict.fromkeys((yield ("FT.ALIASLIST", name)), name)
+        except ResponseError:
+            lacks_aliases = True
     if definitions.indexes:
         definitions.warnings.append(
             "search indexes are defined from FT.INFO, so options that it omits, such as PHONETIC, TEMPORARY "

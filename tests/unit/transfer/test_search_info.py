@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from pycluster.client import ResponseError
+from pycluster.transfer.search.definitions import read_definitions
 from pycluster.transfer.search.info import create_args
 
 
@@ -76,3 +78,15 @@ def test_vector_field_without_parameters_is_unreadable() -> None:
 def test_malformed_reply_is_unreadable(reply: Any) -> None:
     with pytest.raises(ValueError, match=r"FT\.INFO"):
         create_args(reply)
+
+
+def test_index_whose_synonyms_are_denied_is_unreadable() -> None:
+    steps = read_definitions()
+    assert next(steps) == ("FT._LIST",)
+    assert steps.send([b"idx"]) == ("FT._CATALOG",)
+    assert steps.throw(ResponseError("ERR unknown command")) == ("FT.INFO", b"idx")
+    assert steps.send(resp2_info(words("identifier t attribute t type TEXT"))) == ("FT.SYNDUMP", b"idx")
+    with pytest.raises(StopIteration) as stop:
+        steps.throw(ResponseError("NOPERM this user cannot run the command"))
+    assert stop.value.value.indexes == {}
+    assert "synonyms cannot be read" in stop.value.value.unreadable[b"idx"]
