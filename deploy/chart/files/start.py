@@ -65,7 +65,8 @@ def main() -> None:
         shared_options, plain_port = memory_options(shards + 1)
         args += [*shared_options, "--secret-file", os.environ["SECRET_FILE"]]
         if member := wait_for_member(int((config / "replicas").read_text())):
-            args += ["--join", f"{member}:{BUS_PORT}"]
+            # The values set the memory limit of every pod, so a lower one is intended.
+            args += ["--join", f"{member}:{BUS_PORT}", "--yes"]
         else:
             args += ["--nodes", str(shards), *([] if replicas else ["--replicas", "0"]), *plain_port]
     # The exec removes the handler, so PID 1 would lose a SIGTERM.
