@@ -35,6 +35,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from pycluster.client.address import UNKNOWN_HOST, Address
+from pycluster.client.key_names import describe_key, hide_echoed_keys
 
 FREE_CONNECTION: Final = "a free connection"
 """The value of ``DeadlineExceededError.waited_for`` when the connection pool was exhausted."""
@@ -120,11 +121,11 @@ class ResponseError(ClusterError):
 
     Attributes:
         code: The first word of the error, such as ``WRONGTYPE``.
-        message: The complete error text.
+        message: The complete error text. Unlike ``str(error)``, it can contain a key.
     """
 
     def __init__(self, message: str) -> None:
-        super().__init__(message)
+        super().__init__(hide_echoed_keys(message))
         self.message = message
         self.code = message.partition(" ")[0]
 
@@ -344,7 +345,7 @@ class LockError(PatternError):
     """
 
     def __init__(self, name: str, text: str) -> None:
-        super().__init__(f"lock {name!r} {text}")
+        super().__init__(f"lock {describe_key(name)} {text}")
         self.name = name
 
 

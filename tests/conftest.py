@@ -5,6 +5,7 @@ import logging
 import os
 import shlex
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -118,3 +119,5 @@ def _restoring_process_state() -> Iterator[None]:
     root.setLevel(level)
     root.handlers[:] = log_handlers
     logging.captureWarnings(False)
+    if queue := sys.modules.get("pycluster.client.patterns.steps.deletion_queue"):
+        queue.DELETIONS.reset()  # a later server may have the same port

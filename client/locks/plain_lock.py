@@ -10,6 +10,7 @@ from typing import Any, Literal, Self
 
 from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
 from pycluster.client.forks import fork_generation
+from pycluster.client.key_names import describe_key
 from pycluster.client.locks.plain_locking import TOKEN_PREFIX, PlainLocking
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
@@ -108,7 +109,9 @@ class PlainLock(PlainLocking):
                 self._send_release(token, self._cleanup_budget)
             except ClusterError as exc:
                 log.warning(
-                    "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
+                    "lock %s may have been acquired and stays locked until it expires: %s",
+                    describe_key(self.name),
+                    exc,
                 )
             raise
         return self._check_protected(reply)

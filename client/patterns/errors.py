@@ -27,6 +27,7 @@ from pycluster.client.errors import LockError as LockError
 from pycluster.client.errors import LockLostError as LockLostError
 from pycluster.client.errors import LockTimeoutError as LockTimeoutError
 from pycluster.client.errors import PatternError as PatternError
+from pycluster.client.key_names import describe_key, describe_keys
 
 
 class SerializationError(PatternError):
@@ -77,8 +78,8 @@ class LoadTimeoutError(PatternError, TimeoutError):
 
     def __init__(self, key: str, waited_s: float) -> None:
         super().__init__(
-            f"{key} is still being loaded after {waited_s:g} s; if its loader needs that long, increase "
-            "load_timeout"
+            f"{describe_key(key)} is still being loaded after {waited_s:g} s; if its loader needs that long, "
+            "increase load_timeout"
         )
         self.key, self.waited_s = key, waited_s
 
@@ -108,7 +109,7 @@ class StaleCacheError(PatternError):
 
     def __init__(self, names: Sequence[str], cause: Exception) -> None:
         super().__init__(
-            f"the change was saved, but the cache may hold stale values for {', '.join(names)}: {cause}"
+            f"the change was saved, but the cache may hold stale values for {describe_keys(names)}: {cause}"
         )
         self.names, self.cause = tuple(names), cause
 
@@ -122,7 +123,7 @@ class RateLimitedError(PatternError):
     """
 
     def __init__(self, name: str, retry_after_s: float) -> None:
-        super().__init__(f"rate limit {name!r} exceeded; try again in {retry_after_s:.3g} s")
+        super().__init__(f"rate limit {describe_key(name)} exceeded; try again in {retry_after_s:.3g} s")
         self.name, self.retry_after_s = name, retry_after_s
 
 
@@ -148,8 +149,8 @@ class PendingChangeError(PatternError, TimeoutError):
 
     def __init__(self, key: str) -> None:
         super().__init__(
-            f"{key} has a pending write-behind change, which would overwrite a value that is saved now; "
-            "set the value with WriteBehind, or again when the change is written"
+            f"{describe_key(key)} has a pending write-behind change, which would overwrite a value that is "
+            "saved now; set the value with WriteBehind, or again when the change is written"
         )
         self.key = key
 

@@ -510,7 +510,7 @@ class Batch:
         rejected, item.session = item.session, None
         if ambiguous is not None:
             if not self._is_repeatable(item.request):
-                add_note(ambiguous, f"the retry was rejected: {rejection.message[:200]}")
+                add_note(ambiguous, f"the retry was rejected: {str(rejection)[:200]}")
                 self._fail(item, ambiguous)
             return
         item.renewals += 1

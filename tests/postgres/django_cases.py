@@ -26,6 +26,7 @@ from django.utils.translation import gettext_lazy
 from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 
 from pycluster.client.errors import UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Database
 from pycluster.client.patterns.cache import holders
 from pycluster.client.patterns.database import transactions
@@ -503,7 +504,7 @@ def test_backend_that_a_loader_imports_is_noticed_and_dummy_cache_is_harmless():
 
 def test_plain_read_in_a_loader_with_declared_rows_logs_a_warning(caplog):
     cache.cached(600, key="declared get", depends=[db.rows(Order)])(lambda: cache.get("inner"))()
-    assert f"can stay stale (key {cache.make_key('inner')} at {__file__}" in caplog.text
+    assert f"can stay stale (key {describe_key(cache.make_key('inner'))} at {__file__}" in caplog.text
 
 
 def test_querysets_are_compared_by_their_rows_and_lazy_strings_by_their_text(user):

@@ -24,6 +24,7 @@ from support.cached_reads import suspended
 from support.extra_packages import install_packages
 from support.followed_shop import COUNTER, INCREMENT, assert_not_cached
 
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.database import (
     sqlalchemy_hooks,
     statement_hooks,
@@ -159,7 +160,8 @@ def test_refusal_names_the_key_and_the_line(shop, caplog):
         return shop.cache.get("any")
 
     (reads := shop.cached(lambda: [shop.rows(COUNTER), read()])).function()
-    assert f"(key {reads.function.key()} at {__file__}:{read.__code__.co_firstlineno + 1})" in caplog.text
+    key = describe_key(reads.function.key())
+    assert f"(key {key} at {__file__}:{read.__code__.co_firstlineno + 1})" in caplog.text
 
 
 @pytest.mark.parametrize("zone", [datetime.UTC, None])

@@ -9,7 +9,7 @@ from pycluster.chaos.matrix.workloads.compression import CompressedCache
 from pycluster.chaos.matrix.workloads.coordination import Counters, Limiters, Locks
 from pycluster.chaos.matrix.workloads.data_types import Filters, Search
 from pycluster.chaos.matrix.workloads.defaults import Backlog, Sessions
-from pycluster.chaos.matrix.workloads.django_cache import DjangoNearCache
+from pycluster.chaos.matrix.workloads.django_cache import DjangoDeletions, DjangoNearCache
 from pycluster.chaos.matrix.workloads.expiring import ExpiringKeys
 from pycluster.chaos.matrix.workloads.interpreters import Interpreters
 from pycluster.chaos.matrix.workloads.memcached import Memcached
@@ -48,4 +48,5 @@ WORKLOADS: Mapping[str, type[Workload]] = {
     "memcached": Memcached,
     "wsgi": Interpreters,
     "django": DjangoNearCache,
+    "django-deletions": DjangoDeletions,
 }

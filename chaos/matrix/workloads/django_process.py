@@ -10,11 +10,10 @@ from pycluster.client.patterns.django import ClusterCache
 def serve(cache: ClusterCache) -> None:
     """Run calls until the input ends. Any failure but an explicit error terminates the process."""
     near = cache.near_cache
-    assert near is not None
     for line in sys.stdin:
         method, *args = json.loads(line)
         try:
-            outcome = {"result": getattr(cache, method)(*args), "copies": len(near)}
+            outcome = {"result": getattr(cache, method)(*args), "copies": 0 if near is None else len(near)}
         except UsageError, ProtocolError, UnexpectedReplyError:
             raise
         except ClusterError as exc:

@@ -10,6 +10,7 @@ import anyio
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
+from pycluster.client.forks import preload_for_c_forks
 from pycluster.client.patterns.cache.background import (
     check_background_without_dependencies,
     check_immutable,
@@ -32,6 +33,7 @@ from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limit
 from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.cache.unwritten import delete_outdated
 from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
@@ -39,6 +41,8 @@ from pycluster.client.patterns.freshness.rows import DependencySource, Rows, lit
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
+from pycluster.client.patterns.steps.deletion_queue import DELETIONS
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
@@ -177,7 +181,9 @@ class AsyncCache:
         self.store = Store(prefix, values, self._read_through.flights)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
         self._verifier = (
-            None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
+            None
+            if verify_hits == 0
+            else HitVerifier(self._read_through, verify_hits, self._on_stale_hit, self._delete_later)
         )
         self._chosen_outage = outage
         self._set_default_outage("allow")
@@ -481,6 +487,12 @@ class AsyncCache:
         if self.near is not None:
             self.near.drop([self.prefix + key for key in keys])
 
+    def _delete_later(self, full_key: str, error: Exception) -> None:
+        """Queue a failed deletion whose error no caller receives."""
+        record_dropped(DELETIONS.add(self._driver.client, [full_key], delete_outdated), error)
+        if self.near is not None:
+            self.near.drop([full_key])
+
     def _on_stale_hit(self, event: StaleHit) -> None:
         if self.near is not None:
             self.near.drop([event.key])
@@ -492,3 +504,6 @@ class AsyncCache:
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self._driver.close()
+
+
+preload_for_c_forks("patterns.steps.deletion_replay")

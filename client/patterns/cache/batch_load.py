@@ -11,6 +11,7 @@ from typing import Any, Final, cast
 import attrs
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER
 from pycluster.client.patterns.cache.holders import running_loader
 from pycluster.client.patterns.cache.load_locks import LOCK_TTL_MS, Claim, holder_count
@@ -91,7 +92,7 @@ class BatchLoad:
                 yield from self._wait_for_other_loads(followed, started_at)
                 seen = yield from self._read([name for name in followed if name not in self._found])
         if due:
-            subject = f"{self.requests[next(iter(due))].key} in a batch of {len(due)}"
+            subject = f"{describe_key(self.requests[next(iter(due))].key)} in a batch of {len(due)}"
             refreshed = (yield from run_refresh(first.policy, subject, lambda: self._refresh(due))) or 0
             count(first, "misses", refreshed)
             count(first, "hits", len(due) - refreshed)

@@ -9,6 +9,7 @@ from typing import Any, Concatenate, Self, Unpack, cast, overload
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
+from pycluster.client.forks import preload_for_c_forks
 from pycluster.client.patterns.cache.background import (
     check_background_without_dependencies,
     check_immutable,
@@ -31,6 +32,7 @@ from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limit
 from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.cache.unwritten import delete_outdated
 from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
@@ -38,6 +40,8 @@ from pycluster.client.patterns.freshness.rows import DependencySource, Rows, lit
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.steps.deletion_queue import DELETIONS
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
@@ -173,7 +177,9 @@ class Cache:
         self.store = Store(prefix, values, self._read_through.flights)
         self.counts, self.breaker = self._read_through.counts, cluster.breaker
         self._verifier = (
-            None if verify_hits == 0 else HitVerifier(self._read_through, verify_hits, self._on_stale_hit)
+            None
+            if verify_hits == 0
+            else HitVerifier(self._read_through, verify_hits, self._on_stale_hit, self._delete_later)
         )
         self._chosen_outage = outage
         self._set_default_outage("allow")
@@ -477,6 +483,12 @@ class Cache:
         if self.near is not None:
             self.near.drop([self.prefix + key for key in keys])
 
+    def _delete_later(self, full_key: str, error: Exception) -> None:
+        """Queue a failed deletion whose error no caller receives."""
+        record_dropped(DELETIONS.add(self._driver.client, [full_key], delete_outdated), error)
+        if self.near is not None:
+            self.near.drop([full_key])
+
     def _on_stale_hit(self, event: StaleHit) -> None:
         if self.near is not None:
             self.near.drop([event.key])
@@ -488,3 +500,6 @@ class Cache:
 
     def __exit__(self, *exc_info: object) -> None:
         self._driver.close()
+
+
+preload_for_c_forks("patterns.steps.deletion_replay")

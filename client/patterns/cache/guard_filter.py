@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol
 import attrs
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache import guard_scripts
 from pycluster.client.patterns.errors import StaleCacheError
 from pycluster.client.patterns.steps.keys import same_slot_key
@@ -172,9 +173,9 @@ class GuardFilter:
         if is_template and not self._has_warned_of_template:
             self._has_warned_of_template = True
             log.warning(
-                "the penetration guard %s skips the literal ID %.100r; only cached() fills in templates",
+                "the penetration guard %s skips the literal ID %s; only cached() fills in templates",
                 self.key,
-                id,
+                describe_key(id),
             )
         return is_template
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from pycluster.client.errors import ClusterError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.failures import (
     NO_RESULT_MESSAGE,
     UNSHAREABLE_ERROR_MESSAGE,
@@ -236,6 +237,6 @@ class LoadAndStore(Lookup):
         except ClusterError as exc:
             log.warning(
                 "failed to release the load lock of %s; other callers may wait a few seconds: %s",
-                claim.key,
+                describe_key(claim.key),
                 exc,
             )

@@ -15,6 +15,7 @@ from pycluster.client.errors import (
     UsageError,
     WrongTypeError,
 )
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.counts import UNDECORATED_COUNTS, CacheCounters
 from pycluster.client.patterns.cache.failures import OMITTED_KEY_MARKER, decode_absent_error
@@ -465,10 +466,10 @@ class Lookup:
                 return ReadResult(raw, (yield from self.values.reassemble(request.key, found)))
         except UnreadableValueError as exc:
             if is_redis_py_lock_token(raw):
-                log.warning("not caching %s: a lock with the same name exists", request.key)
+                log.warning("not caching %s: a lock with the same name exists", describe_key(request.key))
                 return None
             if not raw.startswith(LOCK_OWNER_PREFIX.encode()):
-                log.warning("reloading %s: %s", request.key, exc)
+                log.warning("reloading %s: %s", describe_key(request.key), exc)
             yield from preserve_lock(request.key, raw)
         return ReadResult(raw)
 
@@ -493,10 +494,10 @@ class Lookup:
         except UnreadableValueError as exc:
             if entry.flags & FLAG_UNWRITTEN:
                 raise UnreadableValueError(
-                    f"{request.key} has a write-behind value that is not in the database yet, and "
-                    f"cannot be decoded: {exc.reason}"
+                    f"{describe_key(request.key)} has a write-behind value that is not in the database "
+                    f"yet, and cannot be decoded: {exc.reason}"
                 ) from exc
-            log.warning("reloading %s: %s", request.key, exc)
+            log.warning("reloading %s: %s", describe_key(request.key), exc)
             return None
 
     def is_omitted(self, entry: Entry, request: CacheRequest) -> bool:
@@ -526,4 +527,4 @@ class Lookup:
         if assess_failure(error).falls_back:
             record_failure(self._breaker, key, error)
         else:
-            log.warning("bypassing the cache for %s: %s", key, error)
+            log.warning("bypassing the cache for %s: %s", describe_key(key), error)

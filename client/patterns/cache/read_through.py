@@ -12,6 +12,7 @@ from typing import Any, Final, TypedDict
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import track_forks
+from pycluster.client.key_names import describe_key
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.cache import holders, shared_reads
 from pycluster.client.patterns.cache.counts import CacheCounters, CounterName, export_function_totals
@@ -49,6 +50,7 @@ from pycluster.client.patterns.freshness.recording import check_inner_call, disc
 from pycluster.client.patterns.freshness.rows import DependencySource
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.deletion_queue import QUEUED
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -146,6 +148,7 @@ class ReadThrough(LoadAndStore):
         """Return the read with which :meth:`fetch` would start, or None if other work must precede it."""
         if (
             process_loads
+            or QUEUED
             or self._breaker.is_open
             or len(self.shared_reads.uncounted) >= shared_reads.UNSHARED_READS_MAX
         ):
@@ -496,7 +499,11 @@ class ReadThrough(LoadAndStore):
         """Refresh a value. Return None if the caller should use the old value."""
         if request.key in self.flights:
             return None
-        return (yield from run_refresh(request.policy, request.key, lambda: self._reload(request, seen)))
+        return (
+            yield from run_refresh(
+                request.policy, describe_key(request.key), lambda: self._reload(request, seen)
+            )
+        )
 
     def _reload(self, request: CacheRequest, seen: ReadResult) -> Steps[Result | None]:
         if request.guard is not None and (yield from request.guard.is_ruled_out()):

@@ -8,6 +8,7 @@ import itertools
 from typing import Final
 
 from pycluster.client.errors import UsageError, WrongTypeError, raise_first_error
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.errors import PatternError
 from pycluster.client.patterns.steps.scan_deletion import ScanDeletion, escape_glob
@@ -102,7 +103,7 @@ def _delete_without_script(keys: list[str]) -> Steps[int]:
                 break
         else:
             raise PatternError(
-                f"clear() could not delete {pending[0]!r}, because it keeps changing; "
+                f"clear() could not delete {describe_key(pending[0])}, because it keeps changing; "
                 "call clear() again, or allow the user to run scripts"
             )
     return deleted

@@ -12,10 +12,10 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import NoPermissionError, UsageError, raise_first_error
+from pycluster.client.errors import NoPermissionError, UsageError
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies
 from pycluster.client.patterns.freshness.tracker import raise_errors
-from pycluster.client.patterns.steps.dropped import drop_failed
+from pycluster.client.patterns.steps.outages import raise_for_batch
 from pycluster.client.patterns.steps.steps import SendAll, Steps, write_request
 from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH, create_versions
 from pycluster.client.patterns.values.envelope import Entry, parse_if_tagged
@@ -158,13 +158,15 @@ class Tags:
         # start.
         return self.encode_versions(replies[len(requests) :]) or self.variant + INVALID_VERSION + b"-\n"
 
-    def invalidate(self, fail_open: bool = False) -> Steps[None]:
-        """Invalidate all values that have any of these tags.
+    def invalidate(self) -> Steps[None]:
+        """Invalidate all values that have any of these tags."""
+        return invalidate_tag_keys(self.keys)
 
-        With ``fail_open``, the invalidations that an outage prevents are counted as dropped.
-        """
-        replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in self.keys])
-        raise_first_error(drop_failed(replies) if fail_open else replies)
+
+def invalidate_tag_keys(keys: list[str], done: dict[str, Any] | None = None) -> Steps[None]:
+    """Invalidate the tags that have these keys. See :func:`raise_for_batch` for ``done``."""
+    replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in keys])
+    raise_for_batch(keys, replies, done)
 
 
 def tags_in(prefix: str, encoded: bytes) -> Tags:

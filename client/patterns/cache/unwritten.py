@@ -22,6 +22,7 @@ from pycluster.client.errors import (
     WrongTypeError,
     raise_first_error,
 )
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.locks.shared_names import preserve_lock, release_deleted_lock
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script, is_refused
@@ -208,7 +209,11 @@ def has_pending_change(key: str) -> Steps[bool]:
         if (yield from _is_in_journal(*location)):
             return True
     except ClusterError as exc:
-        log.info("assuming that %s has a pending change, because its journal is unavailable: %s", key, exc)
+        log.info(
+            "assuming that %s has a pending change, because its journal is unavailable: %s",
+            describe_key(key),
+            exc,
+        )
         return True
     yield from withdraw(key, location[1])
     return False
@@ -252,7 +257,11 @@ def verify(key: str, entry: Entry, now_ms: int) -> Steps[bool]:
     except ClusterError as exc:
         if not is_confirmed:
             raise
-        log.info("serving the unwritten value of %s, although its journal is unavailable: %s", key, exc)
+        log.info(
+            "serving the unwritten value of %s, although its journal is unavailable: %s",
+            describe_key(key),
+            exc,
+        )
         return True
     yield from withdraw(key, entry_id)
     return False
@@ -284,6 +293,15 @@ def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
     if any(map(is_refused, replies)):
         replies = yield SendAll([write_request("UNLINK", key, repeatable=True) for key in remaining], cleanup)
     return deleted + sum(raise_first_error(replies))
+
+
+def delete_outdated(keys: list[str]) -> Steps[None]:
+    """Like :func:`delete_values`, but delete no locks or other data with the same names."""
+    starts = yield SendAll([read_request("GETRANGE", key, 0, 0) for key in keys])
+    raise_first_error([start for start in starts if not isinstance(start, WrongTypeError)])
+    yield from delete_values(
+        [key for key, start in zip(keys, starts, strict=True) if start == bytes([MAGIC])]
+    )
 
 
 def format_entry_id(entry_id: EntryId) -> str:

@@ -13,6 +13,7 @@ import attrs
 
 from pycluster.client.errors import ClusterError
 from pycluster.client.events import StaleHit
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.holders import can_abort_transaction, may_hold_connection, running_loader
 from pycluster.client.patterns.cache.lookup import CacheRequest, ReadResult, Result
 from pycluster.client.patterns.cache.read_through import ReadThrough
@@ -21,7 +22,6 @@ from pycluster.client.patterns.errors import LoadTimeoutError
 from pycluster.client.patterns.freshness.checks import is_in_transaction, loading
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.tracker import Barrier, Feature, TransactionState
-from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.compare_and_set import Swap
@@ -64,10 +64,18 @@ class HitVerifier:
         read_through: The cache's read-through steps.
         share: The share of the hits to verify.
         on_stale: Receives an event for each stale hit.
+        delete_later: Receives the key of a stale value whose deletion has failed, and the error.
     """
 
-    def __init__(self, read_through: ReadThrough, share: float, on_stale: Callable[[StaleHit], None]) -> None:
+    def __init__(
+        self,
+        read_through: ReadThrough,
+        share: float,
+        on_stale: Callable[[StaleHit], None],
+        delete_later: Callable[[str, Exception], None],
+    ) -> None:
         self._cache, self._share, self._on_stale = read_through, validate_share(share), on_stale
+        self._delete_later = delete_later
         self._warned_ms: dict[str, int] = {}
 
     def is_sampled(self) -> bool:
@@ -185,16 +193,16 @@ class HitVerifier:
             "stale hit: %s returns another value than the one cached under %s, and nothing has invalidated "
             "it; check the loader for inputs that its key, `tags` and `depends` omit",
             function,
-            key,
+            describe_key(key),
         )
         try:
             yield from self._cache.load_locks.cas.swap_many([Swap(key, hit.raw)])
         except ClusterError as exc:
-            record_dropped(1, f"failed to delete the stale value of {key}: {exc}")
+            self._delete_later(key, exc)
         try:
             self._on_stale(StaleHit(function, key))
         except Exception:
-            log.exception("the on_event callback failed for the stale hit of %s", key)
+            log.exception("the on_event callback failed for the stale hit of %s", describe_key(key))
 
     def _warn(self, request: CacheRequest, reason: str) -> None:
         """Log why a function's hit is not verified, at most once a minute."""
@@ -203,7 +211,9 @@ class HitVerifier:
             if len(self._warned_ms) >= WARNINGS_MAX:
                 self._warned_ms.clear()
             self._warned_ms[name] = now_ms
-            log.warning("cannot verify the hit of %s for %s, because %s", request.key, name, reason)
+            log.warning(
+                "cannot verify the hit of %s for %s, because %s", describe_key(request.key), name, reason
+            )
 
 
 def verifiable_hits(requests: Mapping[Any, CacheRequest], seen: Mapping[Any, ReadResult]) -> dict[Any, Hit]:

@@ -1,7 +1,8 @@
 """The base of the Django cache backend: cluster access and outage handling."""
 
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final, Self
 
 from django.conf import settings as site
@@ -13,6 +14,7 @@ from django.core.cache.backends.base import (
 )
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.django.clear_script import clear_by_script
@@ -25,7 +27,16 @@ from pycluster.client.patterns.django.key_pattern import (
     infer_hashed_key_pattern,
     infer_key_pattern,
 )
+from pycluster.client.patterns.django.near_registry import drop_copies
 from pycluster.client.patterns.django.options import parse_options, parse_text, split_location
+from pycluster.client.patterns.django.suppressed_adds import (
+    SUPPRESSED_ADDS,
+    forget_adds_after,
+    record_add,
+    take_add,
+)
+from pycluster.client.patterns.steps.deletion_queue import DELETIONS, Delete, is_queued
+from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion, escape_glob
@@ -34,6 +45,8 @@ from pycluster.client.routing.outages import assess_failure
 lazy from pycluster.client.async_cluster import AsyncCluster
 lazy from pycluster.client.cluster import Cluster
 lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+
+type OnSuppressed = Callable[[AnyCluster, ClusterError], object]
 
 _MAKE_KEY: Final = BaseCache.make_key
 
@@ -68,7 +81,13 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return CLIENTS.blocking_driver(self._config).run(steps)
 
     def _run[R](
-        self, key: str, steps: Steps[R], fallback: R, invalidations: int = 0, *, is_admission: bool = False
+        self,
+        key: str,
+        steps: Steps[R],
+        fallback: R,
+        on_suppressed: OnSuppressed | None = None,
+        *,
+        is_admission: bool = False,
     ) -> R:
         """Run ``steps``. Return ``fallback`` if the cache is disabled, or if the cluster is unavailable and
         ``ignore_exceptions`` is set. See :meth:`OutagePolicy.run_with_fallback` for the other arguments.
@@ -77,24 +96,70 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return fallback
         driver = self._driver or self._find_driver()
         if self._ignore_exceptions:
-            policy = OutagePolicy(driver.client.breaker, "allow")
-            steps = policy.run_with_fallback(
-                key, steps, lambda _: fallback, invalidations, is_admission=is_admission
-            )
+            steps = self._with_fallback(driver.client, key, steps, fallback, on_suppressed, is_admission)
         return driver.run(steps)
 
     async def _arun[R](
-        self, key: str, steps: Steps[R], fallback: R, invalidations: int = 0, *, is_admission: bool = False
+        self,
+        key: str,
+        steps: Steps[R],
+        fallback: R,
+        on_suppressed: OnSuppressed | None = None,
+        *,
+        is_admission: bool = False,
     ) -> R:
         if not self.enabled:
             return fallback
         driver = CLIENTS.async_driver(self._config)
         if self._ignore_exceptions:
-            policy = OutagePolicy(driver.client.breaker, "allow")
-            steps = policy.run_with_fallback(
-                key, steps, lambda _: fallback, invalidations, is_admission=is_admission
-            )
+            steps = self._with_fallback(driver.client, key, steps, fallback, on_suppressed, is_admission)
         return await driver.run(steps)
+
+    def _with_fallback[R](
+        self,
+        client: AnyCluster,
+        key: str,
+        steps: Steps[R],
+        fallback: R,
+        on_suppressed: OnSuppressed | None,
+        is_admission: bool,
+    ) -> Steps[R]:
+        if SUPPRESSED_ADDS and on_suppressed is not None:
+            steps = forget_adds_after(steps, (self._config.name, key))
+        on_error = None if on_suppressed is None else partial(on_suppressed, client)
+        policy = OutagePolicy(client.breaker, "allow")
+        return policy.run_with_fallback(key, steps, lambda _: fallback, on_error, is_admission=is_admission)
+
+    # The consequences of a write whose error is suppressed. `done` lists the keys of a batch that succeeded.
+
+    def _suppressed_add(self, name: str, ttl_ms: int | None) -> OnSuppressed:
+        return lambda _client, _error: record_add((self._config.name, name), ttl_ms)
+
+    def _suppressed_set(
+        self, names: Iterable[str], ttl_ms: int | None, done: Container[str] = ()
+    ) -> OnSuppressed:
+        if ttl_ms == 0:
+            return self._suppressed_deletion(names, done)
+
+        def queue(client: AnyCluster, error: ClusterError) -> None:
+            failed = [name for name in names if name not in done]
+            record_dropped(_queue(client, failed, self._values.delete_outdated, is_write=True), error)
+
+        return queue
+
+    def _suppressed_deletion(self, names: Iterable[str], done: Container[str] = ()) -> OnSuppressed:
+        def queue(client: AnyCluster, error: ClusterError) -> None:
+            failed = [name for name in names if name not in done]
+            queued = [name for name in failed if not take_add((self._config.name, name))]
+            record_dropped(len(failed) - len(queued), "it follows a failed `add`, and may release a lock")
+            _queue_or_raise(client, queued, self._values.delete_outdated, error)
+
+        return queue
+
+    def _suppressed_invalidation(self, tag_keys: Iterable[str], done: Container[str]) -> OnSuppressed:
+        return lambda client, error: _queue_or_raise(
+            client, [key for key in tag_keys if key not in done], self._values.invalidate, error
+        )
 
     def _find_driver(self) -> BlockingDriver:
         """Look up the blocking driver, and keep it in ``_driver`` for the hot paths."""
@@ -235,7 +300,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         if self._ignore_exceptions and not driver.run(is_available(driver.client.breaker, pattern)):
             return
         with self._suppress_outages():
-            yield from map(key_text, driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type))
+            for name in driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type):
+                if not is_queued(driver.client, name):
+                    yield key_text(name)
 
     async def _ascan(self, pattern: str, itersize: int | None, type: str | None = None) -> AsyncIterator[str]:
         if not self.enabled:
@@ -245,7 +312,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return
         with self._suppress_outages():
             async for name in driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type):
-                yield key_text(name)
+                if not is_queued(driver.client, name):
+                    yield key_text(name)
 
     def _start_deletion(self, pattern: str | KeyPattern, type: str | None) -> KeyDeletion:
         is_incomplete = isinstance(pattern, KeyPattern) and pattern.is_incomplete
@@ -277,18 +345,14 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         if not self.enabled:
             return 0
         client = self._client
-        if not (self._ignore_exceptions and client.breaker.is_open):
-            with self._suppress_outages():
-                client._ensure_loaded()
-                for _ in deletion.passes(client):
-                    if self.run(self._clear_by_script(deletion, client)):
-                        continue
-                    for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type):
-                        if deletion.add(key_text(key)):
-                            self.run(deletion.delete_batch())
+        client._ensure_loaded()
+        for _ in deletion.passes(client):
+            if self.run(self._clear_by_script(deletion, client)):
+                continue
+            for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type):
+                if deletion.add(key_text(key)):
                     self.run(deletion.delete_batch())
-                return deletion.finish()
-        self.run(deletion.delete_from_available_shards(client.breaker))
+            self.run(deletion.delete_batch())
         return deletion.finish()
 
     async def _adelete_matching(
@@ -301,21 +365,29 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return 0
         driver = CLIENTS.async_driver(self._config)
         client = driver.client
-        if not (self._ignore_exceptions and client.breaker.is_open):
-            with self._suppress_outages():
-                await client._ensure_loaded()
-                for _ in deletion.passes(client):
-                    if await driver.run(self._clear_by_script(deletion, client)):
-                        continue
-                    async for key in client.scan_iter(
-                        deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type
-                    ):
-                        if deletion.add(key_text(key)):
-                            await driver.run(deletion.delete_batch())
+        await client._ensure_loaded()
+        for _ in deletion.passes(client):
+            if await driver.run(self._clear_by_script(deletion, client)):
+                continue
+            async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type):
+                if deletion.add(key_text(key)):
                     await driver.run(deletion.delete_batch())
-                return deletion.finish()
-        await driver.run(deletion.delete_from_available_shards(client.breaker))
+            await driver.run(deletion.delete_batch())
         return deletion.finish()
+
+
+def _queue(client: AnyCluster, keys: list[str], delete: Delete, *, is_write: bool = False) -> int:
+    """Queue deletions, and return the number of those that the queue has rejected."""
+    try:
+        return DELETIONS.add(client, keys, delete, is_write=is_write)
+    finally:
+        drop_copies(keys)
+
+
+def _queue_or_raise(client: AnyCluster, keys: list[str], delete: Delete, error: ClusterError) -> None:
+    if _queue(client, keys, delete):
+        error.add_note("raised despite ignore_exceptions, because no more deletions can be queued")
+        raise error
 
 
 def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:
@@ -331,6 +403,6 @@ def _configured_key_patterns(urls: list[str]) -> list[KeyPattern]:
 def _reject_if_hashed(key: str, hashed: KeyPattern) -> None:
     if hashed.matches(key):
         raise UsageError(
-            f"a pattern cannot match {key!r}, because KEY_FUNCTION has hashed this long key; "
+            f"a pattern cannot match {describe_key(key)}, because KEY_FUNCTION has hashed this long key; "
             "use clear() or delete_many()"
         )

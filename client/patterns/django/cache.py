@@ -9,6 +9,7 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT
 
 from pycluster.client.errors import ClusterError, WrongTypeError
 from pycluster.client.forks import defer_forks
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.django.arguments import seconds_until, to_seconds
 from pycluster.client.patterns.django.backend import Backend
@@ -35,7 +36,7 @@ class ClusterCache(Backend):
     ``LOCATION`` is a URL, a list of URLs, or a comma-separated string of URLs. ``OPTIONS`` accepts
     ``serializer`` ("json", "msgpack" or "pickle"), ``compress_above``, ``ignore_exceptions``, ``enabled``,
     ``verify_hits``, ``near_cache``, and any client setting. With ``ignore_exceptions``, the cache behaves as
-    if it were empty while the cluster is unavailable.
+    if it were empty while the cluster is unavailable, and deletions are queued.
     """
 
     # Django's cache API, sync and async.
@@ -43,10 +44,10 @@ class ClusterCache(Backend):
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
+        ttl_ms = self._ttl_ms(timeout)
         try:
-            return self._run(
-                name, self._values.add(name, value, self._ttl_ms(timeout)), True, is_admission=True
-            )
+            steps = self._values.add(name, value, ttl_ms)
+            return self._run(name, steps, True, self._suppressed_add(name, ttl_ms), is_admission=True)
         except ClusterError as exc:
             if not self._ignores(exc):
                 raise
@@ -56,10 +57,10 @@ class ClusterCache(Backend):
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
         name = self.make_and_validate_key(key, version=version)
+        ttl_ms = self._ttl_ms(timeout)
         try:
-            return await self._arun(
-                name, self._values.add(name, value, self._ttl_ms(timeout)), True, is_admission=True
-            )
+            steps = self._values.add(name, value, ttl_ms)
+            return await self._arun(name, steps, True, self._suppressed_add(name, ttl_ms), is_admission=True)
         except ClusterError as exc:
             if not self._ignores(exc):
                 raise
@@ -125,8 +126,8 @@ class ClusterCache(Backend):
         """
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
-        steps = self._values.set({name: value}, ttl_ms, self._ignore_exceptions, tags, nx, xx)
-        return self._run(name, steps, False, ttl_ms == 0 and not nx)
+        steps = self._values.set({name: value}, ttl_ms, tags, nx, xx)
+        return self._run(name, steps, False, None if nx else self._suppressed_set((name,), ttl_ms))
 
     async def aset(
         self,
@@ -142,8 +143,8 @@ class ClusterCache(Backend):
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
-        steps = self._values.set({name: value}, ttl_ms, self._ignore_exceptions, tags, nx, xx)
-        return await self._arun(name, steps, False, ttl_ms == 0 and not nx)
+        steps = self._values.set({name: value}, ttl_ms, tags, nx, xx)
+        return await self._arun(name, steps, False, None if nx else self._suppressed_set((name,), ttl_ms))
 
     def get_or_set(
         self,
@@ -158,14 +159,12 @@ class ClusterCache(Backend):
 
         If one of the ``tags`` is invalidated during that call, the stored result is invalid too.
         """
-        if not tags:
-            return super().get_or_set(key, default, timeout, version)
         if (value := self.get(key, MISSING, version)) is not MISSING:
             return value
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
-        versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"")
+        versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"") if tags else b""
         value = default() if callable(default) else default
-        if versions:
+        if versions or not tags:  # not by `add`, whose failure marks the key as a lock
             self._run(name, self._values.add(name, value, ttl_ms, versions), False)
         return self.get(key, value, version)
 
@@ -181,14 +180,10 @@ class ClusterCache(Backend):
         """Async version of :meth:`get_or_set`."""
         if (value := await self.aget(key, MISSING, version)) is not MISSING:
             return value
-        if not tags:  # the inherited method would run `get_or_set` in the ORM's thread
-            value = default() if callable(default) else default
-            await self.aadd(key, value, timeout, version)
-            return await self.aget(key, value, version)
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
-        versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"")
+        versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"") if tags else b""
         value = default() if callable(default) else default
-        if versions:
+        if versions or not tags:
             await self._arun(name, self._values.add(name, value, ttl_ms, versions), False)
         return await self.aget(key, value, version)
 
@@ -197,36 +192,40 @@ class ClusterCache(Backend):
         old: int = self.version if version is None else version
         name, new_name = (self.make_and_validate_key(key, version=one) for one in (old, old + delta))
         if not self._run(name, self._values.move(name, new_name), False):
-            raise ValueError(f"Key '{key}' not found")
+            raise ValueError(f"Key '{describe_key(key)}' not found")
         return old + delta
 
     async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         old: int = self.version if version is None else version
         name, new_name = (self.make_and_validate_key(key, version=one) for one in (old, old + delta))
         if not await self._arun(name, self._values.move(name, new_name), False):
-            raise ValueError(f"Key '{key}' not found")
+            raise ValueError(f"Key '{describe_key(key)}' not found")
         return old + delta
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
-        return self._run(name, self._values.touch(name, ttl_ms), False, ttl_ms == 0)
+        on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
+        return self._run(name, self._values.touch(name, ttl_ms), False, on_suppressed)
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
-        return await self._arun(name, self._values.touch(name, ttl_ms), False, ttl_ms == 0)
+        on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
+        return await self._arun(name, self._values.touch(name, ttl_ms), False, on_suppressed)
 
     def delete(self, key: Any, version: int | None = None, prefix: str | None = None) -> bool:
         """Delete a key and return whether it existed. ``prefix`` replaces ``KEY_PREFIX``."""
         if prefix is not None:
             return self._with_prefix(prefix).delete(key, version)
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.delete_one(name), False, 1)
+        return self._run(name, self._values.delete_one(name), False, self._suppressed_deletion((name,)))
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(name, self._values.delete_one(name), False, 1)
+        return await self._arun(
+            name, self._values.delete_one(name), False, self._suppressed_deletion((name,))
+        )
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
@@ -258,33 +257,37 @@ class ClusterCache(Backend):
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        unstored = self._make_full_keys(data, version)
-        values = {name: data[key] for name, key in unstored.items()}
-        ttl_ms = self._ttl_ms(timeout)
-        steps = self._values.set(values, ttl_ms, self._ignore_exceptions, unstored=unstored)
-        is_stored = self._run("", steps, not self.enabled, len(values) if ttl_ms == 0 else 0)
-        return [] if is_stored else list(unstored.values())
+        names, ttl_ms = self._make_full_keys(data, version), self._ttl_ms(timeout)
+        done: dict[str, Any] = {}
+        steps = self._values.set({name: data[key] for name, key in names.items()}, ttl_ms, done=done)
+        is_stored = self._run("", steps, not self.enabled, self._suppressed_set(names, ttl_ms, done))
+        return [] if is_stored else [key for name, key in names.items() if name not in done]
 
     async def aset_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        unstored = self._make_full_keys(data, version)
-        values = {name: data[key] for name, key in unstored.items()}
-        ttl_ms = self._ttl_ms(timeout)
-        steps = self._values.set(values, ttl_ms, self._ignore_exceptions, unstored=unstored)
-        is_stored = await self._arun("", steps, not self.enabled, len(values) if ttl_ms == 0 else 0)
-        return [] if is_stored else list(unstored.values())
+        names, ttl_ms = self._make_full_keys(data, version), self._ttl_ms(timeout)
+        done: dict[str, Any] = {}
+        steps = self._values.set({name: data[key] for name, key in names.items()}, ttl_ms, done=done)
+        is_stored = await self._arun("", steps, not self.enabled, self._suppressed_set(names, ttl_ms, done))
+        return [] if is_stored else [key for name, key in names.items() if name not in done]
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> int | None:
         """Delete keys, and return how many existed. Without keys, return None, as Django requires."""
         if not (names := self._make_full_keys(keys, version)):
             return None
-        return sum(self._run("", self._values.delete(names, self._ignore_exceptions), [], len(names)))
+        done: dict[str, Any] = {}
+        counts = self._run("", self._values.delete(names, done), [], self._suppressed_deletion(names, done))
+        return sum(counts or done.values())
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> int | None:
         if not (names := self._make_full_keys(keys, version)):
             return None
-        return sum(await self._arun("", self._values.delete(names, self._ignore_exceptions), [], len(names)))
+        done: dict[str, Any] = {}
+        counts = await self._arun(
+            "", self._values.delete(names, done), [], self._suppressed_deletion(names, done)
+        )
+        return sum(counts or done.values())
 
     def clear(self) -> None:
         """Delete this cache's keys, across all versions. Locks, other databases and other types remain."""
@@ -329,14 +332,16 @@ class ClusterCache(Backend):
 
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""
-        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
-        self._run("", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys))
+        keys = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False).keys
+        done: dict[str, Any] = {}
+        self._run("", self._values.invalidate(keys, done), None, self._suppressed_invalidation(keys, done))
 
     async def ainvalidate(self, tag: str, *tags: str) -> None:
         """Async version of :meth:`invalidate`."""
-        invalid = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False)
+        keys = Tags.of(self._values.tag_prefix, (tag, *tags), is_stored=False).keys
+        done: dict[str, Any] = {}
         await self._arun(
-            "", self._values.invalidate(invalid, self._ignore_exceptions), None, len(invalid.keys)
+            "", self._values.invalidate(keys, done), None, self._suppressed_invalidation(keys, done)
         )
 
     # django-redis extensions.

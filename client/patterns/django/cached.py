@@ -99,13 +99,13 @@ class DjangoCached[**P, R](DecoratedFunction):
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
         """Delete the cached result for these arguments. A result that is being computed is not stored."""
-        name = self._backend.make_key(self.key(*args, **kwargs))
-        self._backend._run(name, self._backend._values.delete([name]), 0, 1)
+        backend, name = self._backend, self._backend.make_key(self.key(*args, **kwargs))
+        backend._run(name, backend._values.delete([name]), [], backend._suppressed_deletion([name]))
 
     async def ainvalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
         """Async version of :meth:`invalidate`."""
-        name = self._backend.make_key(self.key(*args, **kwargs))
-        await self._backend._arun(name, self._backend._values.delete([name]), 0, 1)
+        backend, name = self._backend, self._backend.make_key(self.key(*args, **kwargs))
+        await backend._arun(name, backend._values.delete([name]), [], backend._suppressed_deletion([name]))
 
     def clear(self) -> int:
         """Delete the cached results for all arguments, and return their number. See :meth:`Cached.clear`.

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
 from pycluster.client.patterns.django.plain_values import (
@@ -95,8 +96,8 @@ class KeyDeletion(ScanDeletion):
         """Return the number of deleted values. Raises ``UsageError`` if a value may have been skipped."""
         if self._ambiguous is not None:
             raise UsageError(
-                f"clear() has kept integers such as {self._ambiguous!r}, which another program may own; "
-                "make KEY_FUNCTION start every key with a fixed prefix"
+                f"clear() has kept integers such as {describe_key(self._ambiguous)}, which another program "
+                "may own; make KEY_FUNCTION start every key with a fixed prefix"
             )
         return super().finish()
 

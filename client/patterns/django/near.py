@@ -16,6 +16,7 @@ from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.state import Client, Decode, NearSettings, PendingCopy
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.deletion_queue import is_queued
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
     FOREVER_MS,
@@ -93,6 +94,8 @@ class SharedNearCache(NearCache):
 
         def decode_with_ttl(replies: Sequence[Any]) -> tuple[Callable[[], Any], int | None] | None:
             *values, ttl_ms = replies
+            if any(is_queued(client, key) for key in keys):
+                return None
             if (decoded := decode(values)) is None or ttl_ms == -1:
                 return decoded
             # A server reports an expiry only when it deletes the key, which can be later. PTTL may round up.

@@ -16,7 +16,8 @@ from pycluster.client.errors import (
     error_from_reply,
     raise_first_error,
 )
-from pycluster.client.patterns.cache.tags import Tags, tags_in
+from pycluster.client.key_names import describe_key, describe_keys
+from pycluster.client.patterns.cache.tags import Tags, invalidate_tag_keys, tags_in
 from pycluster.client.patterns.django.near_registry import drop_copies
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
@@ -26,8 +27,8 @@ from pycluster.client.patterns.locks.shared_names import (
     release_deleted_lock,
 )
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.dropped import drop_failed
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
+from pycluster.client.patterns.steps.outages import raise_for_batch
 from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
@@ -149,7 +150,7 @@ class PlainValues:
                 raise raw
             return (yield from self._decode_value(key, raw, default))
         except (UnreadableValueError, WrongTypeError) as exc:
-            log.warning("treating %s as a cache miss: %s", key, exc)
+            log.warning("treating %s as a cache miss: %s", describe_key(key), exc)
             self._unreadable.append(key)
             return default
 
@@ -209,34 +210,32 @@ class PlainValues:
         """Return the current versions of tags, for :meth:`add`. Raises UsageError for an invalid name."""
         return Tags.of(self.tag_prefix, tags or ()).ensure_versions(_tag_ttl_ms(ttl_ms))
 
-    def invalidate(self, tags: Tags, fail_open: bool) -> Steps[None]:
-        """Invalidate all values that have any of these tags."""
+    def invalidate(self, tag_keys: list[str], done: dict[str, Any] | None = None) -> Steps[None]:
+        """Invalidate all values that have any of these tags. See :meth:`set` for ``done``."""
         try:
-            yield from tags.invalidate(fail_open)
+            yield from invalidate_tag_keys(tag_keys, done)
         finally:
-            drop_copies(tags.keys)
+            drop_copies(tag_keys)
 
     def set(
         self,
         values: Mapping[str, Any],
         ttl_ms: int | None,
-        fail_open: bool = False,
         tags: Iterable[str] = (),
         nx: bool = False,
         xx: bool = False,
-        unstored: dict[str, Any] | None = None,
+        done: dict[str, Any] | None = None,
     ) -> Steps[bool]:
         """Set keys, and return whether all were set. Locks with the same names remain held.
 
         Args:
             values: The value of each key.
-            ttl_ms: The TTL, None for no expiry, or 0 to delete the keys. Without ``unstored``, the result is
+            ttl_ms: The TTL, None for no expiry, or 0 to delete the keys. Without ``done``, the result is
                 then whether they existed.
-            fail_open: Whether the caller ignores outages. A value that cannot be replaced is then deleted.
             tags: The values' tags.
             nx: Set a single key only if it has no valid value.
             xx: Set a single key only if it has a valid value.
-            unstored: If only some writes fail, the keys of the other writes are removed from this dict.
+            done: If only some commands fail, this dict receives the reply for each other key.
         """
         if nx:
             if xx:
@@ -246,13 +245,8 @@ class PlainValues:
         if xx and not (yield from self.exists(*values)):
             return False
         if ttl_ms == 0:
-            return all((yield from self.delete(values))) or unstored is not None
-        try:
-            versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
-        except ClusterError as exc:
-            if fail_open and assess_failure(exc).falls_back:
-                yield from self._delete_outdated(list(values))
-            raise
+            return all((yield from self.delete(values, done))) or done is not None
+        versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
         options, access = _set_options(ttl_ms, "XX" if xx else ""), WRITE if xx else IDEMPOTENT
         requests = read_references(values) if self._has_seen_parts else []
         first = len(requests)
@@ -269,22 +263,13 @@ class PlainValues:
         stored, probes = replies[first:end], replies[end:]
         if any(probes):
             yield from self._preserve_locks(zip(values, stored, probes, strict=True))
-        try:
-            raise_first_error(stored)
-        except ClusterError:
-            for key, reply in zip(values, stored, strict=True):
-                if unstored and not isinstance(reply, Exception):
-                    del unstored[key]
-            if fail_open:
-                codes = zip(values, (getattr(one, "code", "") for one in stored), strict=True)
-                yield from self._delete_outdated([key for key, code in codes if code == "OOM"])
-            raise
+        raise_for_batch(values, stored, done)
         if first:
             yield from free_parts(values, replies[:first])
         return None not in stored
 
-    def _delete_outdated(self, keys: list[str]) -> Steps[None]:
-        """Delete the values that a failed write has left, but no locks with the same names."""
+    def delete_outdated(self, keys: list[str]) -> Steps[None]:
+        """Delete the values that a failed write or deletion has left, but no locks with the same names."""
         starts = zip(keys, (yield from self.read_starts(keys)), strict=True)
         yield from self.delete([key for key, raw in starts if raw and (raw[0] == MAGIC or is_integer(raw))])
 
@@ -333,7 +318,7 @@ class PlainValues:
             if (yield from self._decode_value(key, raw, MISSING)) is not MISSING:
                 return False
         except UnreadableValueError as exc:
-            log.debug("replacing %s: %s", key, exc)
+            log.debug("replacing %s: %s", describe_key(key), exc)
         except WrongTypeError:
             return False
         _, stored = yield from self._cas.execute([Swap(key, raw)], [set_request], cleanup=True)
@@ -407,10 +392,10 @@ class PlainValues:
         except UnreadableValueError:
             return None
 
-    def delete(self, keys: Collection[str], fail_open: bool = False) -> Steps[list[int]]:
+    def delete(self, keys: Collection[str], done: dict[str, Any] | None = None) -> Steps[list[int]]:
         """Delete keys, and return 1 for each key that existed and 0 for each other key.
 
-        With ``fail_open``, the deletions that an outage prevents are counted as dropped.
+        See :meth:`set` for ``done``.
         """
         reads = read_references(keys) if self._has_seen_parts else []
         unlinks = KeyUnlinks(list(keys))
@@ -420,7 +405,7 @@ class PlainValues:
             drop_copies(keys)
         counts: list[Any] = replies[len(reads) :]
         if accelerator.find_instances(counts, Exception):
-            raise_first_error(drop_failed(counts) if fail_open else counts)
+            raise_for_batch(keys, counts, done)
         if reads:
             yield from free_parts(keys, replies[: len(reads)])
         return counts
@@ -445,7 +430,10 @@ class PlainValues:
         yield from free_parts([key], [head])
         tags = stored_tags(head)
         if tags and len(tags) < tag_list_bytes(head):
-            log.warning("delete() checked only the first tags of %s; allow this user to run scripts", key)
+            log.warning(
+                "delete() checked only the first tags of %s; allow this user to run scripts",
+                describe_key(key),
+            )
             tags = tags[: tags.rfind(b"\n") + 1]
         return (yield from tags_in(self.tag_prefix, tags).has_versions(tags))
 
@@ -474,7 +462,8 @@ class PlainValues:
                 if (yield from self._valid_entry(raw)) is not None:
                     names = list(tags_in(self.tag_prefix, entry.tags).names)
                     raise error_from_reply(
-                        f"ERR cannot increment {key!r}, because it has the tags {names}; set it without tags"
+                        f"ERR cannot increment {describe_key(key)}, because it has the tags "
+                        f"{describe_keys(names)}; set it without tags"
                     ) from exc
         finally:
             drop_copies((key,))
@@ -485,7 +474,7 @@ class PlainValues:
             finally:
                 drop_copies((key,))
         if total is None:
-            raise ValueError(f"Key {key!r} not found")
+            raise ValueError(f"Key '{describe_key(key)}' not found")
         return int(total)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from contextvars import ContextVar
 from typing import Any, Final, Self
 
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.freshness.rows import Dependency
 from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
@@ -107,7 +108,8 @@ class Load:
     def warn(self, tracker: FreshnessTracker) -> None:
         """Log why the result is not stored."""
         tracker.warn_once(
-            f"not caching the result of {self.name}, because {self.problem}", f" (key {self.key}{self.line})"
+            f"not caching the result of {self.name}, because {self.problem}",
+            f" (key {describe_key(self.key)}{self.line})",
         )
 
     @property
@@ -193,5 +195,5 @@ def warn_about_unfollowed_input(key: str) -> None:
             load.declared[0].tracker.warn_once(
                 f"{load.name} has used a cached value that no commit invalidates; if that value comes from "
                 "the database, give it `depends` too, or the outer value can stay stale",
-                f" (key {key}{calling_line()})",
+                f" (key {describe_key(key)}{calling_line()})",
             )

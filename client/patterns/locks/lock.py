@@ -13,6 +13,7 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import fork_generation
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.errors import LockError, LockLostError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
@@ -156,7 +157,7 @@ def start_renewal(
             is_held = BlockingDriver(cluster).run(steps.try_renew(held))
         except ClusterError as exc:
             if clock.monotonic_ms() < held.until_ms:
-                log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
+                log.warning("failed to renew lock %s, will retry: %s", describe_key(held.name), exc)
                 raise
             is_held = False
         if not is_held and RENEWER.stop(held):  # a renewal that follows the release is not a loss
@@ -285,7 +286,7 @@ class AsyncLock:
                 except LockLostError:
                     held.lost = True
                 except ClusterError as exc:
-                    log.warning("failed to renew lock %r, will retry: %s", held.name, exc)
+                    log.warning("failed to renew lock %s, will retry: %s", describe_key(held.name), exc)
                     pause_s = interval_s / RETRIES_PER_INTERVAL
             if validity.cancelled_caught and clock.monotonic_ms() >= held.until_ms:
                 held.lost = True

@@ -9,6 +9,7 @@ import logging
 from typing import Any, Final
 
 from pycluster.client.errors import NoPermissionError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, Steps, read_request
@@ -36,7 +37,9 @@ def release_deleted_lock(key: str, deleted: object) -> Steps[None]:
         try:
             yield from CompareAndSet().swap_many([Swap(same_slot_key(key, ":held"), deleted)])
         except NoPermissionError as exc:
-            log.warning("the holder key of the deleted lock %r remains until it expires: %s", key, exc)
+            log.warning(
+                "the holder key of the deleted lock %s remains until it expires: %s", describe_key(key), exc
+            )
 
 
 def probe_lock(key: str) -> Request[Any]:

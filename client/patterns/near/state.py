@@ -15,6 +15,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.errors import ClusterError, UsageError, raise_first_error
 from pycluster.client.forks import check_fork, track_forks
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.near.hot_keys import HOT_READS_PER_S_DEFAULT, WINDOW_MS, HotKeys
 from pycluster.client.patterns.near.store import BYTES_MAX_DEFAULT, MISSING, NearEntry, NearStore
 from pycluster.client.patterns.near.tracking import Command, TrackingConnection
@@ -180,7 +181,7 @@ class NearState:
                 size_bytes = sum(len(one) for one in (*entry.keys, *replies) if isinstance(one, (bytes, str)))
                 self._store.put(entry, factory, (copy.started_ms + valid_ms) * NS_PER_MS, size_bytes)
         except ClusterError as exc:
-            log.info("not caching %s locally: %s", copy.commands[0][1], exc)
+            log.info("not caching %s locally: %s", describe_key(copy.commands[0][1]), exc)
         finally:
             self._store.cancel_reservation(entry)
 
@@ -202,7 +203,7 @@ class NearState:
                     }
                     self._links[node] = link
             except (ClusterError, OSError, RuntimeError) as exc:  # no primary, descriptor or thread
-                log.info("not caching %s locally: %s", key, exc)
+                log.info("not caching %s locally: %s", describe_key(key), exc)
                 return None
             return link
 

@@ -24,6 +24,7 @@ from pycluster.client.commands.search import SearchCommands
 from pycluster.client.commands.search_results import SearchResult
 from pycluster.client.commands.search_schema import TagField, VectorField, pack_vector
 from pycluster.client.errors import ClusterError, ResponseError, UsageError, raise_first_error
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps, read_request, write_request
@@ -202,7 +203,7 @@ class SemanticEntries:
         try:
             yield from _RELEASE.call([key], claim, cleanup=True)
         except ClusterError as exc:
-            log.warning("failed to delete the claim %s, which expires later: %s", key, exc)
+            log.warning("failed to delete the claim %s, which expires later: %s", describe_key(key), exc)
 
     def store(
         self, key: str, prompt: str, value: Any, vector: bytes, labels: str, ttl_ms: int, claim: bytes = b""

@@ -15,6 +15,7 @@ from typing import Any, Final
 from pycluster.client.address import Address
 from pycluster.client.commands import info
 from pycluster.client.errors import ClusterError, NoNodeReachableError, ResponseError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.spreading.missed_writes import LEASE_MS, UNREACHABLE_ERRORS, raise_if_local
 from pycluster.client.patterns.spreading.ring import Ring
 from pycluster.client.protocol.resp import encode
@@ -79,7 +80,7 @@ class Membership:
         try:
             self._execute(node, *command)
         except (*UNREACHABLE_ERRORS, ResponseError) as exc:  # the next check tries again
-            log.debug("cannot write %s on %s: %s", command[1], node, exc)
+            log.debug("cannot write %s on %s: %s", describe_key(command[1]), node, exc)
 
     def _reserve(self) -> None:
         """Register on all servers. Raises UsageError if another ring has used one of them."""

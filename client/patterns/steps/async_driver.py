@@ -11,7 +11,8 @@ from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.connections.event_loop import running_loop
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.patterns.errors import LoadTimeoutError
-from pycluster.client.patterns.steps.outages import is_available, record_failure
+from pycluster.client.patterns.steps.deletion_queue import QUEUED, is_queued, replay_first
+from pycluster.client.patterns.steps.outages import OutagePolicy, is_available, record_failure
 from pycluster.client.patterns.steps.runners import LoopRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -58,6 +59,8 @@ class AsyncDriver:
         hurry: RetryBudget | None = None,
     ) -> R:
         """Run ``steps`` to completion and return their result. See :meth:`BlockingDriver.run`."""
+        if QUEUED:
+            steps = replay_first(self.client, steps)
         try:
             step = next(steps)
             while True:
@@ -79,6 +82,10 @@ class AsyncDriver:
     def send(self, args: tuple[Any, ...], fail_open: bool) -> Awaitable[Any]:
         """Send one command without the cost of steps. See :meth:`BlockingDriver.send`."""
         request: Request[Any] = Request(args, args[1], IDEMPOTENT, None, True)
+        if QUEUED and is_queued(self.client, args[1]):
+            return self.run(
+                OutagePolicy(self.client.breaker, "allow" if fail_open else "raise").send(request)
+            )
         return self._send_fail_open(args[1], request) if fail_open else self.client.run(request)
 
     async def _send_fail_open(self, key: str, request: Request[Any]) -> Any:

@@ -11,7 +11,8 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.connections.gevent_support import ThreadEvent, has_green_threads
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.forks import check_fork, track_forks
-from pycluster.client.patterns.steps.outages import is_available, record_failure
+from pycluster.client.patterns.steps.deletion_queue import QUEUED, is_queued, replay_first
+from pycluster.client.patterns.steps.outages import OutagePolicy, is_available, record_failure
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.steps import (
@@ -40,15 +41,16 @@ class BlockingDriver:
 
     Args:
         client: The client that sends the commands.
+        replays_first: Whether a command first replays the queued deletion of its key.
     """
 
-    def __init__(self, client: Cluster[Any]) -> None:
+    def __init__(self, client: Cluster[Any], *, replays_first: bool = True) -> None:
         if not isinstance(client, Cluster):
             raise UsageError(f"expected a Cluster, got {type(client).__name__}")
         self.client, self.waiters = client, waiters_of(client, lambda: Waiters(ThreadEvent, client.options))
         # A subclass that overrides `run` must see every command.
         self._call = client._executor.call if type(client).run is Cluster.run else None
-        self._timeout_ms = client.options.timeout_ms
+        self._timeout_ms, self._replays_first = client.options.timeout_ms, replays_first
         self._threads: ThreadPoolExecutor | None = None
         self._has_green_threads = False
         self._capacity = threading.BoundedSemaphore(BACKGROUND_JOBS_MAX)
@@ -63,6 +65,8 @@ class BlockingDriver:
             loader: The function that a :class:`~pycluster.client.patterns.steps.steps.CallLoader` step calls.
             hurry: Fail-fast limits for commands, for patterns that can work without the cluster.
         """
+        if QUEUED and self._replays_first:
+            steps = replay_first(self.client, steps)
         try:
             step = next(steps)
             while True:
@@ -87,6 +91,10 @@ class BlockingDriver:
         With ``fail_open``, return None during an outage, like ``OutagePolicy.run_with_fallback``.
         """
         request: Request[Any] = Request(args, args[1], IDEMPOTENT, None, True)
+        if QUEUED and is_queued(self.client, args[1]):
+            return self.run(
+                OutagePolicy(self.client.breaker, "allow" if fail_open else "raise").send(request)
+            )
         call, timeout_ms = self._call, self._timeout_ms
         if not fail_open:
             return self.client.run(request) if call is None else call(request, timeout_ms)

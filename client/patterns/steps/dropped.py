@@ -1,12 +1,10 @@
-"""Counts and logs the deletions and invalidations that failed without an error for their caller."""
+"""Counts and logs the deletions and invalidations that failed without an error and are not queued."""
 
 import _thread
 import logging
-from typing import Any, Final
+from typing import Final
 
-from pycluster.client.errors import ClusterError
 from pycluster.client.forks import after_fork, check_fork
-from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -31,19 +29,10 @@ after_fork(_DROPS.reset)
 def dropped_invalidations() -> int:
     """Return how many deletions and invalidations this process has dropped without raising an error.
 
-    Each of them may have left a stale value in the cache until its TTL expires.
+    Each may have left a stale value in the cache until its TTL expires. Queued deletions do not count.
     """
     check_fork()
     return _DROPS.count
-
-
-def drop_failed(replies: list[Any]) -> list[Any]:
-    """Count the deletions that an outage has prevented, and replace their errors in ``replies`` by 0."""
-    for index, reply in enumerate(replies):
-        if isinstance(reply, ClusterError) and assess_failure(reply).falls_back:
-            record_dropped(1, reply)
-            replies[index] = 0
-    return replies
 
 
 def record_dropped(count: int, cause: Exception | str) -> None:

@@ -1,13 +1,13 @@
 """Graceful degradation during cluster outages. See :mod:`~pycluster.client.routing.circuit_breaker`."""
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Literal, get_args
 
 import attrs
 
 from pycluster.client.errors import ClusterDownError, ClusterError, UsageError
-from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
@@ -42,7 +42,7 @@ def is_available(breaker: CircuitBreaker, key: Argument) -> Steps[bool]:
     finally:
         breaker.record_probe(probe, succeeded=available)
     if available:
-        log.info("the cluster is available again for %s", key)
+        log.info("the cluster is available again for %s", describe_key(key))
     return available
 
 
@@ -53,11 +53,17 @@ def record_failure(
     verdict = assess_failure(error)
     if not verdict.opens_breaker:
         if verdict.falls_back and breaker.should_log_refusal():
-            log.warning("a command for %s has failed, although its shard is available: %s", key, error)
+            log.warning(
+                "a command for %s has failed, although its shard is available: %s", describe_key(key), error
+            )
     elif _SKIPPED not in error.args:
         is_new = breaker.trip(key, error._failed_slot, is_partial=is_partial)
         if is_new:
-            log.warning("the cluster is unavailable for %s; failing fast until it recovers: %s", key, error)
+            log.warning(
+                "the cluster is unavailable for %s; failing fast until it recovers: %s",
+                describe_key(key),
+                error,
+            )
 
 
 def send_to_available(breaker: CircuitBreaker, requests: Sequence[Request[Any]]) -> Steps[list[Any]]:
@@ -68,6 +74,19 @@ def send_to_available(breaker: CircuitBreaker, requests: Sequence[Request[Any]])
             allowed[index] = request
     replies = iter((yield SendAll(list(allowed.values()), hurry=breaker.budget)))
     return [next(replies) if at in allowed else ClusterDownError(_SKIPPED) for at in range(len(requests))]
+
+
+def raise_for_batch(keys: Iterable[str], replies: Sequence[Any], done: dict[str, Any] | None) -> None:
+    """Raise an error among the replies for ``keys``, preferably one that no fallback would suppress.
+
+    The other replies are first stored in ``done``, by key.
+    """
+    if errors := [reply for reply in replies if isinstance(reply, Exception)]:
+        if done is not None:
+            done |= {
+                key: one for key, one in zip(keys, replies, strict=True) if not isinstance(one, Exception)
+            }
+        raise min(errors, key=lambda error: assess_failure(error).falls_back)
 
 
 def _record_failures(breaker: CircuitBreaker, requests: Sequence[Request[Any]], replies: list[Any]) -> None:
@@ -103,7 +122,7 @@ class OutagePolicy:
         key: str,
         steps: Steps[R],
         fallback: Callable[[bool], R],
-        invalidations: int = 0,
+        on_suppressed: Callable[[ClusterError], object] | None = None,
         *,
         is_admission: bool = False,
     ) -> Steps[R]:
@@ -115,23 +134,32 @@ class OutagePolicy:
             key: Identifies the shard. Empty for a batch that spans shards.
             steps: The operation.
             fallback: Returns the result during an outage.
-            invalidations: The number of deletions and invalidations that the fallback drops.
+            on_suppressed: Receives the error before the fallback is used, and may raise it instead.
             is_admission: See :func:`assess_failure`.
         """
         if self.mode == "raise":
             return (yield from steps)
-        cause = _SKIPPED
         if not self.breaker.is_open or not key or (yield from is_available(self.breaker, key)):
             try:
                 return (yield from self.run_fail_fast(key, steps))
             except ClusterError as exc:
                 if not assess_failure(exc, is_admission=is_admission).falls_back:
                     raise
-                cause = str(exc)
-        steps.close()
-        if invalidations:
-            record_dropped(invalidations, cause)
+                if on_suppressed is not None:
+                    on_suppressed(exc)
+        else:
+            steps.close()
+            if on_suppressed is not None:
+                on_suppressed(ClusterDownError(_SKIPPED))
         return fallback(self.mode == "allow")
+
+    def send(self, request: Request[Any]) -> Steps[Any]:
+        """Send one command. During an outage, return None."""
+
+        def steps() -> Steps[Any]:
+            return (yield Send(request))
+
+        return self.run_with_fallback(str(request.key), steps(), lambda _: None)
 
     def run_fail_fast[R](self, key: str, steps: Steps[R]) -> Steps[R]:
         """Run ``steps`` with fail-fast limits, except in "raise" mode. Errors are always raised."""

@@ -4,12 +4,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import Final
 
-from pycluster.client.commands.scan import ScanCursor
-from pycluster.client.patterns.steps.dropped import record_dropped
-from pycluster.client.patterns.steps.keys import key_text
-from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
-from pycluster.client.patterns.steps.steps import Send, Steps, read_request
-from pycluster.client.routing.circuit_breaker import CircuitBreaker
+from pycluster.client.patterns.steps.outages import AnyCluster
+from pycluster.client.patterns.steps.steps import Steps
 
 DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
@@ -51,26 +47,9 @@ class ScanDeletion(ABC):
         if keys:
             self._deleted += yield from self._delete(keys)
 
-    def delete_from_available_shards(self, breaker: CircuitBreaker) -> Steps[None]:
-        """Scan each shard separately, so that an outage drops only the deletions of the failed shards."""
-        yield from is_available(breaker, self.glob)  # a probe also loads the slot table
-        if not (shard_keys := breaker.shard_keys()):
-            record_dropped(1, "no node of the cluster is reachable")
-        for shard_key in shard_keys:
-            steps = self._delete_from_shard(shard_key)
-            yield from OutagePolicy(breaker, "allow").run_with_fallback(shard_key, steps, lambda _: None, 1)
-
     def finish(self) -> int:
         """Return the number of deleted values."""
         return self._deleted
-
-    def _delete_from_shard(self, shard_key: str) -> Steps[None]:
-        self._batch = []  # left by a failed scan
-        cursor = ScanCursor(self.glob, DELETE_BATCH_SIZE, self.type)
-        while (args := cursor.next_command()) is not None:
-            for key in cursor.advance((yield Send(read_request(*args).replace(key=shard_key)))):
-                self.add(key_text(key))
-            yield from self.delete_batch()
 
     @abstractmethod
     def _is_candidate(self, key: str) -> bool:

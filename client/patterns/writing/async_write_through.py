@@ -60,6 +60,8 @@ class AsyncWriteThrough[V]:
             PendingChangeError: a write-behind change of the key is still pending, so nothing was saved.
             SerializationError: the value cannot be cached, and was not saved either.
         """
-        steps = write_through(self._cache.store, self._cas, key, value, tags, **self._durations)
+        steps = write_through(
+            self._cache.store, self._cas, key, value, tags, self._cache._delete_later, **self._durations
+        )
         await self._cache.run(steps, functools.partial(self._save, key, value))
         self._cache.drop_copies([key])

@@ -1,16 +1,16 @@
 """The steps of write-through. The writer holds a load lock, which stops readers from caching older values."""
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pycluster.client.errors import ClusterError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache import unwritten
 from pycluster.client.patterns.cache.load_locks import POLL_INTERVAL_MS, wakeup_commands
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError
-from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.steps import CallLoader, Renewal, SendAll, Sleep, Steps
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import LoadLock
@@ -28,11 +28,15 @@ def write_through(
     key: str,
     value: Any,
     names: Iterable[str],
+    delete_later: Callable[[str, Exception], None],
     *,
     ttl_ms: int,
     timeout_ms: int,
 ) -> Steps[None]:
-    """Save a value by calling the loader, then store it in the cache."""
+    """Save a value by calling the loader, then store it in the cache.
+
+    If both the save and the deletion of the key fail, ``delete_later`` receives the full key and the error.
+    """
     full_key = store.prefix + key
     tags = Tags.of(store.prefix, names)
     store.values.codec.dumps(value)  # fail before saving if the value cannot be cached
@@ -52,7 +56,7 @@ def write_through(
         except PendingChangeError:
             raise
         except ClusterError as exc:
-            log.warning("saving %s without caching it: %s", full_key, exc)
+            log.warning("saving %s without caching it: %s", describe_key(full_key), exc)
         store.flights.forget(full_key)
 
         def renew() -> Steps[bool]:
@@ -70,7 +74,7 @@ def write_through(
         try:
             yield from _invalidate(full_key, load_lock)
         except StaleCacheError as exc:
-            record_dropped(1, exc)
+            delete_later(full_key, exc)
         raise
     if not stored:
         yield from _invalidate(full_key, load_lock)
@@ -120,7 +124,7 @@ def _store(
         wakeups = wakeup_commands(full_key, load_lock)
         reply, *_ = yield from cas.execute([Swap(full_key, load_lock.raw, encoded.raw, ttl_ms)], wakeups)
     except ClusterError as exc:
-        log.warning("saved %s but failed to cache it: %s", full_key, exc)
+        log.warning("saved %s but failed to cache it: %s", describe_key(full_key), exc)
         return False
     return bool(reply)
 

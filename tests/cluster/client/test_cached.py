@@ -21,6 +21,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import (
     MSGPACK,
     AsyncCache,
@@ -247,7 +248,9 @@ def test_value_in_a_foreign_format_is_reloaded(
             cluster.set("foreign", foreign)
             assert cache.get_or_load("foreign", lambda: 1, 60) == 1
             assert cache.get("foreign") == 1
-        assert [record.message.split(": ")[0] for record in caplog.records] == ["reloading foreign"] * 3
+        assert [record.message.split(": ")[0] for record in caplog.records] == [
+            f"reloading {describe_key('foreign')}"
+        ] * 3
 
 
 def test_wrong_type_key_is_bypassed_and_not_overwritten(
@@ -264,7 +267,7 @@ def test_wrong_type_key_is_bypassed_and_not_overwritten(
         }
         assert cache.get("2") == "many"  # unaffected by the wrong type of key 1
         assert cluster.lrange("typed:1", 0, -1) == [b"job"]
-        assert len([one for one in caplog.records if "typed:1" in one.message]) == 3
+        assert len([one for one in caplog.records if describe_key("typed:1") in one.message]) == 3
 
 
 def test_hung_loader_blocks_other_callers_only_until_the_load_timeout(address: tuple[str, int]) -> None:

@@ -19,6 +19,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError, TryAgainError
 from pycluster.client.errors import UsageError, maybe_executed
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import (
     AsyncCache,
     AsyncChanges,
@@ -118,7 +119,7 @@ def test_failed_invalidation_raises_stale_cache_error(database: Database) -> Non
         valkey.server.stop()
         changes = Changes(cache)
         changes.delete("row:a")
-        with pytest.raises(StaleCacheError, match="stale values for row:a") as caught:
+        with pytest.raises(StaleCacheError, match=f"stale values for {describe_key('row:a')}") as caught:
             changes.apply()
         assert caught.value.names == ("row:a",)
         with pytest.raises(StaleCacheError):
@@ -417,7 +418,7 @@ def test_write_through_saves_only_after_a_pending_change(
         impatient = WriteThrough(cache, database.write, 600, save_timeout=0.01)
         rows.set("a", 1)
         stored = cluster.get("ordered:a")
-        with pytest.raises(PendingChangeError, match="ordered:a"):
+        with pytest.raises(PendingChangeError, match=describe_key("ordered:a")):
             impatient.set("a", 2)
         assert (cluster.get("ordered:a"), database.read("a")) == (stored, None)
 

@@ -340,9 +340,8 @@ def test_ignore_exceptions_returns_defaults_during_an_outage() -> None:
         False,
     ]
     assert [cache.delete("a"), cache.get_or_set("a", 7), cache.ttl("a")] == [False, 7, 0]
-    assert [cache.keys("*"), cache.delete_pattern("*")] == [[], 0]
     with cache.lock("job", outage="allow"):
-        cache.clear()
+        assert cache.keys("*") == []
     with pytest.raises(ClusterError):
         ClusterCache(f"redis://127.0.0.1:{free_port()}", {}).get("a")
 

@@ -15,6 +15,7 @@ from django.test.utils import override_settings
 
 from pycluster.client import Cluster
 from pycluster.client.errors import TryAgainError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache, deletion
 from pycluster.client.patterns.steps.steps import Sleep
@@ -160,7 +161,7 @@ def test_clear_raises_if_an_integer_may_be_foreign(with_plain_port: LocalCluster
         client.flushall()
         client.set("orders", 7)
         cache.set("page", "text")
-        with pytest.raises(UsageError, match="'orders'"):
+        with pytest.raises(UsageError, match=describe_key("orders")):
             cache.clear()
         assert client.keys() == [b"orders"]
 

@@ -18,13 +18,12 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from client_servers.django_backend import url
 from client_servers.interruptions import interrupt
-from support.ports import free_port
 from support.waiting import wait_until
 
 from pycluster.client import Cluster
-from pycluster.client.errors import FREE_CONNECTION, ClusterDownError, DeadlineExceededError
-from pycluster.client.patterns import dropped_invalidations
+from pycluster.client.errors import FREE_CONNECTION, DeadlineExceededError
 from pycluster.client.patterns.django import ClusterCache, lock
+from pycluster.client.patterns.steps.deletion_queue import is_queued
 from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -240,38 +239,7 @@ def test_local_timeout_is_suppressed_but_admits_nobody(
 
     for method in ("run", "run_each"):
         monkeypatch.setattr(Cluster, method, time_out)
-    drops = dropped_invalidations()
     assert (cache.add("mutex", 1), cache.delete("a"), cache.has_key("a")) == (False, False, False)
     with pytest.raises(DeadlineExceededError):
         cache.lock("job", outage="allow").acquire()
-    assert (dropped_invalidations() - drops, cache._client.breaker.is_open) == (1, False)
-
-
-def test_partly_failed_invalidation_counts_only_the_dropped_tags(
-    cache: ClusterCache, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(Cluster, "run_each", lambda *_: [1, ClusterDownError("CLUSTERDOWN"), 0])
-    drops = dropped_invalidations()
-    cache.invalidate("red", "green", "blue")
-    assert dropped_invalidations() - drops == 1
-
-
-def test_deletions_that_an_outage_drops_are_counted() -> None:
-    cache = ClusterCache(f"redis://127.0.0.1:{free_port()}", {"OPTIONS": {"ignore_exceptions": True}})
-    calls: list[tuple[Callable[[], object], int]] = [
-        (lambda: cache.delete("a"), 1),
-        (lambda: cache.delete_many("abc"), 3),
-        (lambda: asyncio.run(cache.adelete_many("abc")), 3),
-        (lambda: cache.invalidate("red", "blue"), 2),
-        (cache.cached(60, key="dropped")(lambda: 1).invalidate, 1),
-        (lambda: cache.set("a", 1, 0), 1),
-        (lambda: cache.set_many({"a": 1, "b": 2}, 0), 2),
-        (lambda: cache.touch("a", 0), 1),
-        (lambda: cache.delete_pattern("a*"), 1),
-        (cache.clear, 1),
-        (lambda: cache.get("a"), 0),
-    ]
-    for index, (call, count) in enumerate(calls):
-        drops = dropped_invalidations()
-        call()
-        assert dropped_invalidations() - drops == count, index
+    assert (is_queued(cache._client, cache.make_key("a")), cache._client.breaker.is_open) == (True, False)

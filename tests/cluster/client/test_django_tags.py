@@ -15,6 +15,7 @@ from django.test import RequestFactory
 from support.ports import free_port
 
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.cache.single_flight import InFlightLoads
 from pycluster.client.patterns.django import ClusterCache
@@ -28,7 +29,7 @@ def test_value_with_an_invalidated_tag_is_missing_for_every_method(cache: Cluste
     assert cache.incr_version("c") == 2
     assert (cache.get("a"), cache.get("c", version=2), cache.has_key("a")) == (value, value, True)
     assert not cache.add("a", "other")
-    with pytest.raises(ResponseError, match=r"has the tags .*blue"):
+    with pytest.raises(ResponseError, match=f"has the tags .*{describe_key('blue')}"):
         cache.incr("a")
     assert cache.delete("d")
     cache.invalidate("blue")

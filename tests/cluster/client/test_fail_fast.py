@@ -21,6 +21,8 @@ from pycluster.client.errors import DeadlineExceededError
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.steps import deletion_replay
+from pycluster.client.patterns.steps.deletion_queue import QUEUED
 from pycluster.client.patterns.steps.steps import read_request, write_request
 from pycluster.client.routing import circuit_breaker
 from pycluster.client.routing.circuit_breaker import RetryBudget
@@ -139,39 +141,36 @@ def django_caller(address: object, is_async: bool, **options: Any) -> Iterator[C
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_batches_skip_only_the_failed_shard(shards: Any, is_async: bool) -> None:
+def test_batches_skip_only_the_failed_shard(
+    shards: Any, is_async: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     good, bad = shards
+    monkeypatch.setattr(deletion_replay, "replay_in_background", Mock())
     with django_caller(good.address, is_async) as call:
         assert call("get_many", [GOOD, BAD]) == {GOOD: 1}
         bad.received.clear()
         assert call("get_many", [BAD, GOOD]) == {GOOD: 1}
         assert call("set_many", {BAD: 2, GOOD: 2}, None) == [BAD]
         call("delete_many", [BAD, GOOD])
+        assert {key for _, key in QUEUED} == {":1:{foo}"}
         assert not call("set", GOOD, 3, tags=[BAD])
-        assert (good.count(b"SET", b":1:{bar}", b"2"), good.count(b"UNLINK", b":1:{bar}")) == (1, 2)
+        assert (good.count(b"SET", b":1:{bar}", b"2"), good.count(b"UNLINK", b":1:{bar}")) == (1, 1)
         call("invalidate", BAD, GOOD)
         assert good.received[-1][1].endswith(b"tag:{bar}")
+        assert {key for _, key in QUEUED} == {":1:{foo}", ":1:{bar}", ":tag:{foo}"}
         assert not bad.received
 
 
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("method", ["clear", "delete_pattern"])
-def test_pattern_deletion_skips_only_the_failed_shard(shards: Any, method: str, is_async: bool) -> None:
+def test_pattern_deletion_raises_despite_ignore_exceptions(shards: Any, method: str, is_async: bool) -> None:
     good, bad = shards
-    key, reply_to = b":1:" + BAD.encode(), good.script
-    # A scan starts with the first shard.
-    good.slots = bad.slots = slots_reply(bad.address, good.address)
-    bad.script = reply_sequence(b"-CLUSTERDOWN Hash slot not served\r\n")
-    replies = {b"SCAN": b"*2\r\n$1\r\n0\r\n*1\r\n$8\r\n%b\r\n" % key, b"EXISTS": b":1\r\n"}
-    replies |= dict.fromkeys((b"INFO", b"CLUSTERSCAN"), b"-CLUSTERDOWN Hash slot not served\r\n")
-    good.script = lambda command: replies.get(command[0]) or reply_to(command)
+    good.script = bad.script = reply_sequence(b"-CLUSTERDOWN Hash slot not served\r\n")
     with django_caller(good.address, is_async, retries_max=0) as call:
-        # The first call opens the circuit breaker.
-        for count in (1, 2):
-            bad.received.clear()
-            call(method, *(["*"] if method == "delete_pattern" else []))
-            assert good.count(b"UNLINK", key) == count
-        assert not bad.received
+        for _ in range(2):
+            with pytest.raises(ClusterError, match="CLUSTERDOWN"):
+                call(method, *(["*"] if method == "delete_pattern" else []))
+            assert call("get", BAD) is None  # opens the circuit breaker
 
 
 def test_failed_connection_leaves_the_next_node_its_time() -> None:

@@ -11,6 +11,7 @@ from support.waiting import attempts_until_timeout
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import (
     AsyncSlidingWindow,
     AsyncTokenBucket,
@@ -29,7 +30,9 @@ def test_sliding_window_allows_its_limit_and_reports_retry_after(scripted: tuple
         assert 55 < permits[-1].retry_after_s <= 60
         assert logins.allow("grace", cost=3)
         assert not logins.allow("grace")
-        with pytest.raises(RateLimitedError, match=r"'login:ada' exceeded; try again in (5\d|60)"):
+        with pytest.raises(
+            RateLimitedError, match=rf"{describe_key('login:ada')} exceeded; try again in (5\d|60)"
+        ):
             logins.require("ada")
 
 

@@ -8,6 +8,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.errors import ClusterDownError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import AsyncLock, Lock, LockLostError, LockTimeoutError
 
 BACKENDS = ("trio", "asyncio")
@@ -36,7 +37,7 @@ def test_lock_is_exclusive_and_fencing_tokens_increase(scripted: tuple[str, int]
 
 def test_acquiring_a_held_lock_times_out(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster, Lock(cluster, "taken"):
-        with pytest.raises(LockTimeoutError, match=r"'taken' is still held .* after 0 s"):
+        with pytest.raises(LockTimeoutError, match=f"{describe_key('taken')} is still held .* after 0 s"):
             Lock(cluster, "taken", wait=0).acquire()
         with pytest.raises(LockTimeoutError), Lock(cluster, "taken", wait=0.05):
             pass

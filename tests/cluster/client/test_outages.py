@@ -16,6 +16,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError
 from pycluster.client.errors import ResponseError, UsageError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import (
     AsyncCache,
     AsyncLock,
@@ -132,7 +133,7 @@ def test_lock_bypassed_during_an_outage_logs_one_warning(
             with Lock(cluster, "a", outage="allow") as held:
                 assert held.token == 0
         (message,) = caplog.messages
-        assert "the cluster is unavailable for a" in message
+        assert f"the cluster is unavailable for {describe_key('a')}" in message
 
 
 def test_limiters_and_locks_follow_their_outage_policy() -> None:

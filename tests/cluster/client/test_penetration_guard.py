@@ -15,6 +15,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError, UsageError
 from pycluster.client.errors import NoPermissionError, OutOfMemoryError
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import (
     AsyncCache,
     AsyncPenetrationGuard,
@@ -305,7 +306,7 @@ def test_template_outside_a_cached_function_fails_open_and_is_reported_once(shop
     assert shop.guard.rebuild(lambda: [7])
     assert [load(one) for one in ("{550e8400-e29b}", "{user_id}", "user:{user.id}")] == [None, "Ada", "Ada"]
     (message,) = caplog.messages
-    assert "literal ID '{user_id}'" in message
+    assert f"literal ID {describe_key('{user_id}')}" in message
 
 
 def test_filter_grows_beyond_its_capacity(shop: Shop) -> None:

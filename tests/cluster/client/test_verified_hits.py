@@ -10,6 +10,7 @@ import pytest
 
 from pycluster.client import AsyncCluster, Cluster, UsageError
 from pycluster.client.events import StaleHit
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, WriteBehind
 from pycluster.client.patterns.cache import verification
 
@@ -48,7 +49,7 @@ def test_loader_that_reads_a_changed_file_is_reported(site, tmp_path, caplog):
     assert not site.cluster.exists(motd.key())
     (message,) = caplog.messages
     assert motd.__qualname__ in message
-    assert motd.key() in message
+    assert describe_key(motd.key()) in message
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])

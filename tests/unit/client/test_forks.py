@@ -26,6 +26,7 @@ RESET_LOCKS = {
     "patterns/near/store.py",
     "patterns/near/tracking.py",
     "patterns/steps/blocking_driver.py",
+    "patterns/steps/deletion_queue.py",
     "patterns/steps/dropped.py",
     "patterns/steps/renewer.py",
 }

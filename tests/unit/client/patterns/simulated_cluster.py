@@ -258,7 +258,14 @@ class Simulation:
         """Start a task that writes a value through the cache."""
         store = self.rng.choice(self.stores)
         steps = write_through(
-            store, CompareAndSet(), "key", value, self.tags.names, ttl_ms=10_000, timeout_ms=1_000
+            store,
+            CompareAndSet(),
+            "key",
+            value,
+            self.tags.names,
+            lambda *_: None,
+            ttl_ms=10_000,
+            timeout_ms=1_000,
         )
         self._start_task(Task(steps, -1, saving=value))
 

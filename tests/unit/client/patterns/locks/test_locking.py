@@ -174,12 +174,9 @@ def test_dropped_invalidations_are_counted_and_logged_at_a_bounded_rate(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dropped._DROPS, "next_log_ms", 0)
-    policy, before = OutagePolicy(Cluster().breaker, "allow"), dropped_invalidations()
+    before = dropped_invalidations()
     for _ in range(3):
-        steps = policy.run_with_fallback("a", make_lock_steps("raise").is_held(), bool, invalidations=2)
-        next(steps)
-        with pytest.raises(StopIteration):
-            steps.throw(POOL_TIMEOUT)
+        dropped.record_dropped(2, POOL_TIMEOUT)
     assert dropped_invalidations() == before + 6
     (message,) = (one.getMessage() for one in caplog.records if one.name == dropped.__name__)
     assert "pool_size_max" in message

@@ -1,0 +1,93 @@
+"""The background thread that replays the queued deletions of one cluster.
+
+It has a blocking client of its own, because the application's client may be closed, have no free connection,
+or belong to an event loop that has finished. It waits by sleeping, so a fork never finds it parked on a lock.
+"""
+
+import itertools
+import logging
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import attrs
+
+from pycluster.client.address import Address
+from pycluster.client.cluster import Cluster
+from pycluster.client.errors import ClusterError
+from pycluster.client.options import ClientOptions
+from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.steps.deletion_queue import DELETIONS, QUEUED, Target, target_of
+from pycluster.client.patterns.steps.jitter import random_fraction
+from pycluster.client.patterns.steps.outages import AnyCluster
+from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
+from pycluster.client.protocol.resp import encode
+from pycluster.client.routing.outages import assess_failure
+from pycluster.client.slots import key_slot
+
+log = logging.getLogger(__name__)
+
+INTERVAL_MS: Final = 200
+"""The pause between two passes over the queue."""
+IDLE_PASSES_MAX: Final = 10
+"""The thread exits after this many passes without work."""
+BATCH_SIZE: Final = 1_000
+
+
+def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]) -> None:
+    """Replay the deletions of the target of ``source``.
+
+    Args:
+        source: The client whose settings to use.
+        should_exit: Takes whether the thread is idle, and returns whether it must exit.
+    """
+    target, client, idle_passes = target_of(source), _own_client(source), 0
+    driver = BlockingDriver(client, replays_first=False)
+    try:
+        while not should_exit(idle_passes >= IDLE_PASSES_MAX):
+            keys = [key for one, key in QUEUED.copy() if one == target]
+            idle_passes = 0 if keys else idle_passes + 1
+            try:
+                if keys:
+                    client._ensure_loaded()
+                    driver.run(_replay(client, target, keys), hurry=client.breaker.budget)
+            except ClusterError as exc:
+                log.debug("failed to replay the queued deletions, will retry: %s", exc)
+            except Exception:  # from `address_remap`, for example; no other thread would replay them
+                log.exception("failed to replay the queued deletions, will retry")
+            time.sleep(INTERVAL_MS / 1_000)
+    finally:
+        client.close()
+
+
+def _own_client(source: AnyCluster) -> Cluster[Any]:
+    """Create a client that knows the same nodes as ``source``, whose seeds may have failed."""
+    names = [field.name for field in attrs.fields(ClientOptions) if field.init and field.name != "on_event"]
+    settings: dict[str, Any] = {name: getattr(source.options, name) for name in names}
+    return Cluster(None, seeds=[*source._seeds, *source.primaries, *source.replicas], **settings)
+
+
+def _replay(client: Cluster[Any], target: Target, keys: list[str]) -> Steps[None]:
+    """Replay the deletions of each shard that responds to a probe.
+
+    Callers wait for the replay of their keys, so none starts on a silent shard.
+    """
+    shards: dict[Address | None, list[str]] = {}
+    primary = client._executor.router.slots.primary
+    for key in keys:
+        shards.setdefault(primary(key_slot(encode(key))), []).append(key)
+    probes = {pending[int(random_fraction() * len(pending))]: pending for pending in shards.values()}
+    for probe in (yield from _find_available(list(probes))):
+        for batch in itertools.batched(probes[probe], BATCH_SIZE, strict=False):
+            available = yield from _find_available(batch)  # a proxy's address stands for several shards
+            if len((yield from DELETIONS.replay(target, available, 0))) == len(available):
+                break
+
+
+def _find_available(keys: Sequence[str]) -> Steps[list[str]]:
+    replies = yield SendAll([read_request("EXISTS", key) for key in keys])
+    return [
+        key
+        for key, reply in zip(keys, replies, strict=True)
+        if not (isinstance(reply, ClusterError) and assess_failure(reply).falls_back)
+    ]
