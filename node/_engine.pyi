@@ -800,7 +800,8 @@ class Proxy:
         purpose: The option that created the port.
         database: The database that a new client uses.
         is_sharded: False if the nodes are those of a plain port, which has no slots.
-        splits_transactions: Run a transaction that spans slots as one transaction per slot.
+        splits_transactions: Run any transaction that spans slots as one transaction per slot, not only
+            a cache port's batch.
         timeout_ms: How long a request waits for its shard.
         workers: The number of threads that serve clients.
     """

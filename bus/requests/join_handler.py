@@ -84,6 +84,11 @@ class JoinHandler:
             ),
             redis_ports=_timeouts_by_port(proxy_ports, "redis"),
             cache_ports=_timeouts_by_port(proxy_ports, "cache"),
+            batch_ports=tuple(
+                each["port"]
+                for each in proxy_ports
+                if each.get("purpose") == "cache" and not each["splits_transactions"]
+            ),
             proxy_workers=config.get("proxy_workers", 0),
             defaulted=tuple(config.get("defaulted", ())),
         )

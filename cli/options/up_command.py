@@ -101,10 +101,10 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
     click.option(
         "--cache-port",
         "cache_ports",
-        metavar="PORT[,timeout=SECONDS]",
+        metavar="PORT[,OPTION=VALUE...]",
         multiple=True,
         help="Serves all shards to clients without cluster support, for caches and sessions, and "
-        "hides failovers. PORT=0 closes PORT.",
+        "hides failovers. Options: transactions=per-shard, timeout=SECONDS. PORT=0 closes PORT.",
     ),
     click.option(
         "--proxy-port",

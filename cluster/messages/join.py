@@ -48,6 +48,7 @@ class ClusterInfoReply:
         proxy_workers: The proxy's threads per port; 0 for the default.
         redis_ports: The timeout in milliseconds of each Redis port. These ports are not in `proxy_ports`.
         cache_ports: Likewise for the cache ports.
+        batch_ports: The cache ports with `transactions=batches`. The others have `transactions=per-shard`.
         defaulted: The names in `settings` that hold a default, in the format of `cluster.json`.
     """
 
@@ -69,6 +70,7 @@ class ClusterInfoReply:
     redis_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
     cache_ports: Mapping[str, int] = attrs.field(default=NO_PORTS, metadata={LATER: True})
     defaulted: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
+    batch_ports: tuple[int, ...] = attrs.field(default=(), metadata={LATER: True})
 
 
 @attrs.frozen(kw_only=True)

@@ -31,7 +31,7 @@ class ProxyPort:
         plain_port: The plain port whose shard it serves; 0 if it serves all slots.
         is_memcached: Whether it speaks the memcached protocol instead of the Redis protocol.
         database: The database that memcached clients use.
-        splits_transactions: Whether a MULTI may span slots (`transactions=per-shard`).
+        splits_transactions: Whether any MULTI may span slots (`transactions=per-shard`).
         timeout_ms: How long a request waits for an unavailable shard.
         purpose: "redis" for `--redis-port`, "cache" for `--cache-port`, and otherwise "general".
     """
@@ -54,8 +54,7 @@ class ProxyPort:
     def options(self) -> list[str]:
         """The options that differ from their defaults, in the syntax of the port's `up` option."""
         timeout = [] if self.timeout_ms == TIMEOUT_MS_DEFAULT else [f"timeout={self.timeout_ms / 1_000:g}"]
-        is_explicit = self.splits_transactions and self.purpose == "general"
-        return ["transactions=per-shard", *timeout] if is_explicit else timeout
+        return ["transactions=per-shard", *timeout] if self.splits_transactions else timeout
 
     @staticmethod
     def serialize_all(ports: Iterable[ProxyPort]) -> list[dict[str, Any]]:

@@ -255,7 +255,8 @@ class JoiningHost:
         for number, timeout_ms in reply.redis_ports.items():
             ports[int(number)] = Port(int(number), "redis", timeout_ms=timeout_ms)
         for number, timeout_ms in reply.cache_ports.items():
-            ports[int(number)] = Port(int(number), "cache", timeout_ms=timeout_ms)
+            splits = int(number) not in reply.batch_ports
+            ports[int(number)] = Port(int(number), "cache", splits_transactions=splits, timeout_ms=timeout_ms)
         return ports
 
     def join(

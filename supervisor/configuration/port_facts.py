@@ -4,6 +4,7 @@
 |---|---|
 | `port N` | `redis`, `cache`, `plain`, `proxy TARGET TRANSACTIONS` or `memcached TARGET DATABASE` |
 | `port N timeout` | The proxy's timeout in milliseconds |
+| `port N transactions` | A cache port's option; `per-shard` if missing, as in release 0.9.0 |
 | `port N setting NAME` | A per-port setting |
 | `port N replica` | `yes` if each host starts a replica when it opens the port |
 | `port N closures` | How often the port has been closed with its shard: see `cluster.map.closed_ports` |
@@ -27,7 +28,7 @@ from pycluster.supervisor.configuration.facts import (
     received_facts,
 )
 from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT, NOEVICTION, POLICY_SETTING
-from pycluster.supervisor.configuration.ports import Port
+from pycluster.supervisor.configuration.ports import PER_SHARD, Port
 
 
 def describe_ports(config: ClusterConfig) -> dict[str, str]:
@@ -49,22 +50,30 @@ def describe_ports(config: ClusterConfig) -> dict[str, str]:
 
 def facts_of_port(port: Port) -> dict[str, str]:
     """Return the facts that define a port."""
-    name, transactions = f"port {port.number}", "per-shard" if port.splits_transactions else "atomic"
-    details = {
-        "proxy": f" {port.plain_port} {transactions}",
-        "memcached": f" {port.plain_port} {port.database}",
-    }
-    timeout = {f"{name} timeout": str(port.timeout_ms)} if port.is_proxied else {}
-    return {name: port.kind + details.get(port.kind, ""), **timeout}
+    name = f"port {port.number}"
+    facts: dict[str, str] = {name: port.kind}
+    match port.kind:
+        case "proxy":
+            facts[name] += f" {port.plain_port} {port.transactions}"
+        case "memcached":
+            facts[name] += f" {port.plain_port} {port.database}"
+        case "cache":
+            facts[f"{name} transactions"] = port.transactions
+    if port.is_proxied:
+        facts[f"{name} timeout"] = str(port.timeout_ms)
+    return facts
 
 
 def port_from_facts(facts: Facts, number: int) -> Port | None:
     """Return the port that `facts` define. None if it is closed, or of a kind from a later release."""
     match facts.get(f"port {number}", "").split(" "):
-        case ["plain" | "redis" | "cache" as kind]:
+        case ["plain" | "redis" as kind]:
             port = Port(number, kind)
+        case ["cache"]:
+            transactions = facts.get(f"port {number} transactions") or PER_SHARD
+            port = Port(number, "cache", splits_transactions=transactions == PER_SHARD)
         case ["proxy", target, transactions]:
-            port = Port(number, "proxy", int(target), splits_transactions=transactions == "per-shard")
+            port = Port(number, "proxy", int(target), splits_transactions=transactions == PER_SHARD)
         case ["memcached", target, database]:
             port = Port(number, "memcached", int(target), int(database))
         case _:

@@ -39,7 +39,7 @@ def proxy_records(ports: Iterable[Port]) -> tuple[ProxyPort, ...]:
             plain_port=each.plain_port,
             is_memcached=each.kind == "memcached",
             database=each.database,
-            splits_transactions=each.splits_transactions,
+            splits_transactions=bool(each.splits_transactions),
             timeout_ms=each.timeout_ms,
             purpose=each.kind if each.kind in ("redis", "cache") else "general",
         )

@@ -9,7 +9,7 @@ from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.parsing.units import parse_duration_us
 from pycluster.runtime.setting_scopes import CUMULATIVE_SETTINGS, PER_PORT_SETTINGS
 from pycluster.supervisor.configuration.memory import check_node_limit
-from pycluster.supervisor.configuration.ports import Port, PortKind
+from pycluster.supervisor.configuration.ports import PER_SHARD, TRANSACTIONS_DEFAULTS, Port, PortKind
 from pycluster.supervisor.configuration.settings import check_settings, normalize_units
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.wording import did_you_mean_suffix, join_with_and
@@ -20,14 +20,16 @@ _SETTING_SEPARATOR_PATTERN = re.compile(r",(?=[\w-]+=)")
 _SYNTAX = {
     "plain": "PORT or PORT,maxmemory=2gb; PORT=0 closes the port",
     "redis": "PORT or PORT,maxmemory=2gb; PORT=0 closes the port",
-    "cache": "PORT or PORT,timeout=SECONDS; PORT=0 closes the port",
+    "cache": "PORT, optionally followed by ,transactions=per-shard and ,timeout=SECONDS; "
+    "PORT=0 closes the port",
     "proxy": "PORT or PORT=PLAINPORT, optionally followed by ,transactions=per-shard and ,timeout=SECONDS; "
     "PORT=0 closes one port, and 0 closes all",
     "memcached": "PORT, PORT,maxmemory=2gb, PORT=REDISPORT/DATABASE or PORT=cluster[/DATABASE]; PORT=0 "
     "closes one port, and 0 closes all",
 }
 _PROXY_OPTIONS = {
-    "cache": "the only option is timeout, because the port shares the cluster's memory (see --cache)",
+    "cache": "the options are transactions and timeout, because the port shares the cluster's memory (see "
+    "--cache)",
     "proxy": "the options are transactions and timeout",
     "memcached": "this port shares the data and memory of the cluster, and its only option is timeout",
 }
@@ -71,13 +73,13 @@ def _parse_value(kind: PortKind, text: str) -> tuple[Port, dict[str, str]]:
     option, port = f"--{kind}-port {text!r}", _parse_address(kind, address)
     if port is None or (port.is_closed and given):
         raise InputError(f"{option}: expected {_SYNTAX[kind]}")
-    if kind == "proxy":
-        transactions = given.pop("transactions", "atomic").lower()
-        if transactions not in ("atomic", "per-shard"):
-            raise InputError(f"{option}: transactions must be atomic or per-shard")
-        if transactions == "per-shard" and port.plain_port:
+    if kind in TRANSACTIONS_DEFAULTS and "transactions" in given:
+        transactions, default = given.pop("transactions").lower(), TRANSACTIONS_DEFAULTS[kind]
+        if transactions not in (default, PER_SHARD):
+            raise InputError(f"{option}: transactions must be {default} or {PER_SHARD}")
+        if transactions == PER_SHARD and port.plain_port:
             raise InputError(f"{option}: a plain port has one shard, so its transactions are always atomic")
-        port = attrs.evolve(port, splits_transactions=transactions == "per-shard")
+        port = attrs.evolve(port, splits_transactions=transactions == PER_SHARD)
     if port.is_proxied and "timeout" in given:
         port = attrs.evolve(port, timeout_ms=_parse_timeout_ms(option, given.pop("timeout")))
     if port.has_own_shard or not given:
@@ -98,7 +100,7 @@ def _parse_address(kind: PortKind, text: str) -> Port | None:
     if not _is_port(number):
         return None
     if not has_target:
-        port = Port(int(number), kind)
+        port = Port(int(number), kind, splits_transactions=None if kind == "cache" else False)
         return attrs.evolve(port, timeout_ms=0) if kind in ("redis", "cache") else port
     target, has_database, database = target.partition("/")
     if kind not in _KINDS_WITH_TARGET or not (target == "cluster" or _is_port(target)):
@@ -130,7 +132,8 @@ def _merge_repeated_port(first: Port, last: Port) -> Port:
         raise InputError(f"{last.option} {last.number} was given more than once with different {differing}")
     if first.is_closed != last.is_closed:
         raise InputError(f"{last.option} {last.number} cannot be both opened and closed")
-    return last if last.timeout_ms else first
+    splits = first.splits_transactions if last.splits_transactions is None else last.splits_transactions
+    return attrs.evolve(last, splits_transactions=splits, timeout_ms=last.timeout_ms or first.timeout_ms)
 
 
 def _merge_settings(given: Iterable[tuple[str, str]]) -> dict[str, str]:

@@ -8,6 +8,9 @@ from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT
 
 PortKind = Literal["plain", "proxy", "memcached", "redis", "cache"]
 PORT_KINDS: tuple[PortKind, ...] = get_args(PortKind)
+PER_SHARD = "per-shard"
+TRANSACTIONS_DEFAULTS: dict[PortKind, str] = {"proxy": "atomic", "cache": "batches"}
+"""The value of the option `transactions` other than `per-shard`, for each kind of port that has it."""
 
 
 @attrs.frozen
@@ -19,7 +22,8 @@ class Port:
         kind: The option that configures the port is `--KIND-port`.
         plain_port: The port that identifies the shard with the data; 0 for all shards with slots.
         database: The database that memcached clients use.
-        splits_transactions: Whether a MULTI may span slots (`transactions=per-shard`).
+        splits_transactions: Whether any MULTI may span slots (`transactions=per-shard`). At a cache port, a
+            batch always may. In a request, None keeps the option.
         timeout_ms: How long the proxy waits for an unavailable shard. In a request, 0 keeps the timeout.
         is_closed: Whether this is a request to close the port.
     """
@@ -30,7 +34,7 @@ class Port:
         lambda self: 0 if self.kind in ("proxy", "cache") else self.number, takes_self=True
     )
     database: int = 0
-    splits_transactions: bool = attrs.Factory(lambda self: self.kind == "cache", takes_self=True)
+    splits_transactions: bool | None = False
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     is_closed: bool = False
 
@@ -43,6 +47,11 @@ class Port:
     def is_proxied(self) -> bool:
         """Whether the proxy serves the port. Otherwise the shard's primary or the relay does."""
         return not self.plain_port if self.kind == "memcached" else self.kind != "plain"
+
+    @property
+    def transactions(self) -> str:
+        """The value of the option `transactions` of a cache port or a proxy port."""
+        return PER_SHARD if self.splits_transactions else TRANSACTIONS_DEFAULTS[self.kind]
 
     @property
     def label(self) -> str:

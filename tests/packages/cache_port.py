@@ -16,6 +16,7 @@ REFUSED_COMMANDS = [
     "WATCH a b",
     "WATCH a, MULTI, SET b 1",
     "MULTI, RENAME a b",
+    "MULTI, DECR a, INCR b",
     "MULTI, DBSIZE",
     "MULTI, CLIENT ID",
     "BGREWRITEAOF",
@@ -25,7 +26,8 @@ REFUSED_COMMANDS = [
     "EVAL return(redis.call('keys','*')) 1 a",
     "EVAL return(redis.call('mget','a','b')) 1 a",
     "MULTI, SET a 1, EVAL return(redis.call('keys','*')) 1 a, EXEC",
-    "MULTI, SET b 1, EVAL return(redis.call('mget','a','b')) 1 a, EXEC",
+    "MULTI, SET a 1, EVAL return(redis.call('mget','a','b')) 1 a, EXEC",
+    "DEL celery-taskset-meta-1.c",
     "SADD _kombu.binding.celery queue",
 ]
 """Sequences of commands, of which a cache port refuses the last one."""

@@ -9,12 +9,17 @@ import os
 
 import pytest
 import redis
+from celery.result import AsyncResult
 from differential.server import SUBJECT_VARIABLE, start_subject
 from packages.cache_port import running_cache_port
 from packages.plain_port import PlainPort
 from support.tiers import RUN_ALL
 
 SERVERS = ["alone"] if SUBJECT_VARIABLE in os.environ else ["alone", "plain port"]
+
+# An `AsyncResult` unsubscribes when it is garbage-collected. If its server has stopped, it retries for twenty
+# seconds, stalling whichever test is running.
+del AsyncResult.__del__
 
 
 @pytest.fixture(scope="package")

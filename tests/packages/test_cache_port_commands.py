@@ -41,7 +41,7 @@ def test_pipelined_set_operations_match_a_model(cache_port, client, name, protoc
 
 
 def test_set_operation_with_a_wrong_type_stores_nothing(client):
-    client.pipeline().sadd("a", 1).set("b", 1).set("result", "kept").execute()
+    client.pipeline(transaction=False).sadd("a", 1).set("b", 1).set("result", "kept").execute()
     with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
         client.sunionstore("result", "a", "b")
     assert client.get("result") == b"kept"

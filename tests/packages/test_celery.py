@@ -3,11 +3,6 @@
 import pytest
 from celery import Celery, chord, group
 from celery.contrib.testing.worker import start_worker
-from celery.result import AsyncResult
-
-# An `AsyncResult` unsubscribes when it is garbage-collected. If its server has stopped, it retries for twenty
-# seconds, stalling whichever test is running.
-del AsyncResult.__del__
 
 
 @pytest.fixture

@@ -103,6 +103,9 @@ fn run_plain(
             proxy_link::run_memcached(core, session, reply, args, None, prepared.is_truncated)
         }
         Err(_) if proxy_link::is_slots_request(core, session, args) => proxy_link::report_slots(core, reply),
+        Err(_) if proxy_link::is_permission_request(session, args) => {
+            proxy_link::check_permission(core, session, reply, args.skip(1))
+        }
         Err(_) if own_link::is_request(session, args) => own_link::run(core, session, reply, args),
         Err(error) => {
             reject_unresolved(core, session, reply, args, prepared.entry, error);

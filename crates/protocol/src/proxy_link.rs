@@ -1,4 +1,4 @@
-//! The link between a proxy and a node. A link is a RESP connection with five extensions:
+//! The link between a proxy and a node. A link is a RESP connection with these extensions:
 //!
 //! - A request that the proxy should retry is answered with `?error`, and the node closes the link without
 //!   executing the requests behind it. A retry therefore cannot be overtaken by a later command of its client.
@@ -8,6 +8,9 @@
 //!   bulk string.
 //! - `SHARDSLOTS` returns the bitmap of the shard's slots followed by an 8-byte version that changes with them,
 //!   or null while a slot is being migrated key by key.
+//! - `CHECKPERMISSION command arg...` returns NOPERM unless the link's user may run the command, and runs nothing. On a
+//!   shared link, [`ALLOWED_NOTICE`] precedes the reply if the arguments do not matter. That holds until the node sends
+//!   [`USER_CHANGED_NOTICE`] or closes the link.
 //! - The push `published` precedes a message on a keyspace channel that is not one of the node's own events.
 //!
 //! On a link, SCAN uses a cursor that any node can continue, and a replica rejects reads, so that a demoted
@@ -61,6 +64,13 @@ pub const NO_KEY_WAIT_OPTION: &str = "no-key-wait";
 
 /// The name of the command that reports the shard's slots.
 pub const SLOTS_COMMAND: &[u8] = b"SHARDSLOTS";
+/// The name of the command that checks another command's permissions. It lacks [`OWN_LINK_PREFIX`], so that a node of
+/// release 0.9.0 rejects it without closing the link.
+pub const PERMISSION_COMMAND: &[u8] = b"CHECKPERMISSION";
+/// The start of a line that answers no request, and names a command that the user may run with any arguments.
+pub const ALLOWED_NOTICE: &[u8] = b"?ALLOWED ";
+/// An unsolicited notice that withdraws every earlier [`ALLOWED_NOTICE`] of its link.
+pub const USER_CHANGED_NOTICE: &[u8] = b"?USERCHANGED\r\n";
 /// The name of the command that wraps a memcached request.
 pub const MEMCACHED_COMMAND: &[u8] = b"MEMCACHED";
 /// The kinds of wrapped request. The proxy has discarded the value of an oversized request.

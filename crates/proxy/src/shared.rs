@@ -51,7 +51,7 @@ pub struct PortOptions {
     pub database: usize,
     /// False for a plain port's shard, which has no slots.
     pub is_sharded: bool,
-    /// Run a transaction that spans slots as one transaction per slot.
+    /// Run any transaction that spans slots as one transaction per slot. A cache port always does that for a batch.
     pub splits_transactions: bool,
     /// How long a request waits for its shard.
     pub timeout_us: u64,

@@ -28,9 +28,11 @@ def stated_facts(options: UpOptions, before: ClusterConfig, after: ClusterConfig
     timed = [
         each.number for each in options.ports if each.is_proxied and each.timeout_ms and not each.is_closed
     ]
+    caches = (each for each in options.ports if each.kind == "cache" and not each.is_closed)
     names = [
         *(f"port {port}" for port in ports),
         *(f"port {port} timeout" for port in timed),
+        *(f"port {each.number} transactions" for each in caches if each.splits_transactions is not None),
         *(
             setting_fact(port, name)
             for port, settings in options.port_settings.items()

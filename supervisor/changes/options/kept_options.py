@@ -17,6 +17,7 @@ from pycluster.supervisor.changes.options.up_options import LOG_FORMAT_DEFAULT, 
 from pycluster.supervisor.configuration.cluster_config import TLS_AUTH_CLIENTS, ClusterConfig
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, received_facts
 from pycluster.supervisor.configuration.memory import CACHE_POLICY_DEFAULT, POLICY_SETTING
+from pycluster.supervisor.configuration.ports import TRANSACTIONS_DEFAULTS
 from pycluster.supervisor.configuration.settings import snapshot_defaults, trial_engine
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
 from pycluster.supervisor.duties.backup_schedule import (
@@ -52,6 +53,8 @@ def option_names(options: UpOptions) -> tuple[str, ...]:
     names = [*options.settings, *(name for name, value in flags.items() if value is not None)]
     for port in options.ports:
         own = [*options.port_settings.get(port.number, ()), *(["timeout"] if port.timeout_ms else [])]
+        if port.kind == "cache" and port.splits_transactions:
+            own.append("transactions")
         names += [f"port {port.number}", *(f"port {port.number} {name}" for name in own)]
     return tuple(sorted(names))
 
@@ -117,6 +120,8 @@ def _port_removal(config: ClusterConfig, omitted: Collection[str], number: str, 
         return f"up {port.close_option}"
     if option == "timeout" and port.timeout_ms != TIMEOUT_MS_DEFAULT:
         return f"up {port.option} {port},timeout={TIMEOUT_MS_DEFAULT / 1_000:g}"
+    if option == "transactions" and port.kind == "cache" and port.splits_transactions:
+        return f"up {port.option} {port},transactions={TRANSACTIONS_DEFAULTS[port.kind]}"
     return f"up {port.option} {port},{option}=" if option in config.port_settings.get(port.number, ()) else ""
 
 

@@ -81,6 +81,8 @@ def _open(config: ClusterConfig, port: Port) -> ClusterConfig:
     elif len(config.ports) >= PORTS_MAX:
         raise InputError(f"a cluster can have at most {PORTS_MAX} client ports in addition to its node ports")
     timeout_ms = port.timeout_ms or (old.timeout_ms if old else TIMEOUT_MS_DEFAULT)
+    if port.splits_transactions is None:
+        port = attrs.evolve(port, splits_transactions=old.splits_transactions if old else False)
     return config.with_ports([*config.ports.values(), attrs.evolve(port, timeout_ms=timeout_ms)])
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.node.proxy.spec import WORKERS_MAX
+from pycluster.supervisor.configuration.ports import PER_SHARD, TRANSACTIONS_DEFAULTS
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.remedies import CommandFormatter
 from pycluster.supervisor.diagnostics.checks.resource_checks import (
@@ -26,6 +27,7 @@ def check_proxy_ports(
     """Report the problems of the ports that the proxy serves."""
     format_cmd = cluster.format_cmd
     targets = {each.number: each.plain_port for each in cluster.config.proxy_ports}
+    yield from _check_transactions(cluster)
     counts = {port: stats.get("connected_clients", 0) for port, stats in stats_by_port.items()}
     total = sum(counts.values())
     for port, stats in stats_by_port.items():
@@ -58,6 +60,17 @@ def proxy_bug_remedy(format_cmd: CommandFormatter) -> Remedy:
     """Return the remedy for a panic or a crash. The restart clears the finding."""
     action = f"report the error that `{format_cmd('logs proxy')}` shows as a bug, then restart the proxy"
     return Remedy(action, format_cmd("restart proxy"), needs_supervisor=True)
+
+
+def _check_transactions(cluster: CheckContext) -> Iterator[Finding]:
+    """Report each cache port with `transactions=per-shard`, which a port from release 0.9.0 keeps."""
+    problem = f"has transactions={PER_SHARD}, so a transaction across slots is not atomic"
+    for port in cluster.config.open_ports:
+        if port.kind == "cache" and port.splits_transactions:
+            option = f"{port.option} {port},transactions={TRANSACTIONS_DEFAULTS[port.kind]}"
+            action = "once your programs send only batches across slots, refuse other such transactions"
+            remedy = Remedy(action, cluster.format_cmd(f"up --detach {option}"))
+            yield Finding("split-transactions", f"cache port {port}", problem, remedy, is_note=True)
 
 
 def _load_remedy(stats: Mapping[str, Any], workers_max: int, format_cmd: CommandFormatter) -> Remedy:

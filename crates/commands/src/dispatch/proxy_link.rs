@@ -6,18 +6,21 @@ mod tests;
 use pycluster_protocol::CommandError;
 use pycluster_protocol::memcached::is_allowed_before_login;
 use pycluster_protocol::proxy_link::{
-    BINARY, IS_LOGIN, LARGE_REPLY, MEMCACHED_COMMAND, OVERSIZED_BINARY, OVERSIZED_TEXT, SLOTS_COMMAND,
-    is_transient,
+    ALLOWED_NOTICE, BINARY, IS_LOGIN, LARGE_REPLY, MEMCACHED_COMMAND, OVERSIZED_BINARY, OVERSIZED_TEXT,
+    PERMISSION_COMMAND, SLOTS_COMMAND, is_transient,
 };
 use pycluster_resp::memcached_binary::Header;
 use pycluster_resp::{Args, HALT_BYTE, Mark, Protocol, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, TokenRequest, WaitReason};
+use pycluster_server::server::clients::AclRequest;
 
 use super::memcached::{prepare_memcached, run_verb};
 use super::memcached_binary::{prepare_memcached_binary, run_operation};
 use super::memcached_login::is_login;
 use super::prepared::PreparedRequest;
+use super::reject::reject;
+use super::resolve::resolve;
 use super::segment::has_write_token;
 use crate::Outcome;
 use crate::memcached::find;
@@ -81,6 +84,35 @@ pub(super) fn report_slots(core: &Core, reply: &mut Reply) -> Outcome {
         let mut report = topology.shard_slots().to_bitmap();
         report.extend(core.server.ownership.slots_version.to_le_bytes());
         reply.bulk(&report)
+    }
+    Outcome::Done
+}
+
+/// Returns whether a request that is not in the command table checks a command's permissions.
+pub(super) fn is_permission_request(session: &Session, args: Args<'_>) -> bool {
+    session.flags.contains(SessionFlags::PROXY_LINK) && args.get(0) == PERMISSION_COMMAND && args.len() > 1
+}
+
+/// Replies OK if the link's user may run the command `args`, without running it.
+#[cold]
+pub(super) fn check_permission(
+    core: &mut Core,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: Args<'_>,
+) -> Outcome {
+    let found = core.server.commands.find(session, args.get(0));
+    let permitted = resolve(core, session, args, found)
+        .and_then(|entry| core.server.authorize(AclRequest { session, reply, entry, args }).map(|()| entry));
+    match permitted {
+        Ok(entry) => {
+            if session.flags.contains(SessionFlags::SHARED_LINK) && session.user.allows_any_args(entry) {
+                session.flags.insert(SessionFlags::SKIPS_PERMISSION_CHECKS);
+                reply.raw(&[ALLOWED_NOTICE, entry.spec.name.as_bytes(), b"\r\n"].concat());
+            }
+            reply.ok();
+        }
+        Err(error) => reject(core, session, reply, "", found.map(|entry| entry.id), error),
     }
     Outcome::Done
 }

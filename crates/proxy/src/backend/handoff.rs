@@ -81,6 +81,7 @@ impl Backend {
                 is_being_replaced: false,
                 is_confirmed: false,
                 is_departing: false,
+                allowed_commands: Vec::new(),
                 scripts: Default::default(),
                 has_published_notice: record.has_published_notice,
                 blocked_until_us: record.blocked_until_us,

@@ -109,6 +109,8 @@ pub(crate) struct Link {
     pub(crate) is_departing: bool,
     /// The latest push was the notice that marks the next message as published by a client.
     pub(crate) has_published_notice: bool,
+    /// The names of the commands that the pool's user may run with any arguments (`redis/permissions.rs`).
+    pub(crate) allowed_commands: Vec<Vec<u8>>,
     /// The scripts that have been loaded through this link.
     pub scripts: HashSet<Digest>,
     /// When the timeout of the pending blocking command ends, or 0.

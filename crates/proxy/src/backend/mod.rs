@@ -233,6 +233,7 @@ impl Backend {
                 is_being_replaced: false,
                 is_confirmed: false,
                 is_departing: false,
+                allowed_commands: Vec::new(),
                 scripts: Default::default(),
                 has_published_notice: false,
                 blocked_until_us: 0,

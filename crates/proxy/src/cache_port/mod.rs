@@ -1,11 +1,15 @@
 //! The rules of a cache port: it splits more commands than other ports, refuses job queues, and records the
 //! clients that need a Redis port instead.
 
+mod batches;
 mod queues;
 mod refusals;
 mod splits;
 
-pub(crate) use queues::{check_command, check_script, check_split_transaction};
+pub(crate) use batches::{NOT_A_BATCH_ERROR, is_batch_command};
+pub(crate) use queues::{
+    check_chord, check_command, check_script, check_split_transaction, may_be_chord_size,
+};
 pub use refusals::RefusedClient;
 pub(crate) use refusals::{Refusals, refuse, with_refusal_code};
 pub(crate) use splits::{push_set_operation, push_tag_flush};

@@ -6,6 +6,7 @@
 use memchr::memmem;
 use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, for_each_key};
 use pycluster_resp::Args;
+use pycluster_resp::slot::key_slot;
 
 /// The starts of key names that only one library uses.
 const KEY_PREFIXES: [(&str, &str); 12] = [
@@ -35,6 +36,15 @@ const BULLMQ_KEY_SUFFIXES: [&str; 3] = [":meta", ":events", ":delayed"];
 /// A part of Dramatiq's script, which builds its keys from a configurable namespace.
 const DRAMATIQ_SCRIPT_PART: &[u8] = b":__acks__.";
 
+/// A part of each key of a Celery chord, and the endings of the keys of its size and of its claim on the callback.
+const CHORD_KEY_PART: &[u8] = b"celery-taskset-meta-";
+const CHORD_SIZE_SUFFIX: &[u8] = b".s";
+const CHORD_CLAIM_SUFFIX: &[u8] = b".c";
+const CHORD_ERROR: CommandError = CommandError::from_static(
+    "CROSSSLOT A Celery chord combines keys in different slots, so it cannot finish at a cache port. Set result_backend \
+     to a port that was opened with --redis-port",
+);
+
 /// The end of the error for a job queue, after the name of its library.
 const QUEUE_ERROR_END: &str = "cannot use a cache port, which splits transactions and may evict queued messages. \
      Connect it to a port that was opened with --redis-port";
@@ -44,9 +54,9 @@ const MOVE_ERROR: CommandError = CommandError::from_static(
      cannot do atomically. Use --redis-port, where any keys combine",
 );
 
-/// Refuses a command that only a job queue sends. Reads and generic commands can still inspect and delete its keys.
+/// Refuses a command that only a job queue sends. Reads, string commands and generic commands can still use its keys.
 pub(crate) fn check_command(spec: &CommandSpec, args: Args<'_>) -> Result<(), CommandError> {
-    if spec.group == Group::Generic {
+    if matches!(spec.group, Group::Generic | Group::String) {
         return Ok(());
     }
     library_of(spec, args).map_or(Ok(()), |library| Err(queue_error(library)))
@@ -57,8 +67,37 @@ pub(crate) fn check_script(source: &[u8]) -> Result<(), CommandError> {
     memmem::find(source, DRAMATIQ_SCRIPT_PART).map_or(Ok(()), |_| Err(queue_error("Dramatiq")))
 }
 
-/// Refuses to split a transaction that consumes an element in one slot and writes in another, because a partial
-/// failure would lose or duplicate the element. Each command comes with its slots.
+/// Returns false for nearly all keys that [`check_chord`] accepts in a string command.
+#[inline]
+pub(crate) fn may_be_chord_size(key: &[u8]) -> bool {
+    key.ends_with(CHORD_SIZE_SUFFIX)
+}
+
+/// Refuses the SET or DEL with which Celery starts a chord, so that the caller gets an error. The workers would only log
+/// theirs, and the caller would wait forever.
+///
+/// Every release sets the size. Since 5.7, Celery first deletes the claim, and uses a script. Earlier releases use a
+/// transaction, which `transactions=per-shard` splits.
+pub(crate) fn check_chord(
+    spec: &CommandSpec,
+    args: Args<'_>,
+    splits_transactions: bool,
+) -> Result<(), CommandError> {
+    let key = args.get(1);
+    let group_key = match spec.name {
+        "del" if args.len() == 2 => key.strip_suffix(CHORD_CLAIM_SUFFIX),
+        "del" => None,
+        _ => key.strip_suffix(CHORD_SIZE_SUFFIX).filter(|_| !splits_transactions),
+    };
+    // A `global_keyprefix` with a hash tag keeps all keys in one slot.
+    let is_refused = |group_key: &[u8]| {
+        memmem::find(group_key, CHORD_KEY_PART).is_some() && key_slot(group_key) != key_slot(key)
+    };
+    if group_key.is_some_and(is_refused) { Err(CHORD_ERROR) } else { Ok(()) }
+}
+
+/// Refuses, even with `transactions=per-shard`, to split a transaction that consumes an element in one slot and writes in
+/// another, because a partial failure would lose or duplicate the element. Each command comes with its slots.
 pub(crate) fn check_split_transaction<'a>(
     commands: impl Iterator<Item = (&'a CommandSpec, &'a [u16])>,
 ) -> Result<(), CommandError> {
@@ -136,5 +175,5 @@ fn queue_error(library: &str) -> CommandError {
 
 /// Returns whether an error refuses a job queue.
 pub(super) fn is_queue_error(error: &CommandError) -> bool {
-    error.as_bytes().ends_with(QUEUE_ERROR_END.as_bytes())
+    *error == CHORD_ERROR || error.as_bytes().ends_with(QUEUE_ERROR_END.as_bytes())
 }

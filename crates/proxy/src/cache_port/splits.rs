@@ -8,11 +8,12 @@ use pycluster_hashing::sha1_hex;
 use pycluster_protocol::CommandSpec;
 use pycluster_resp::frames::{elements, string};
 use pycluster_resp::slot::key_slot;
-use pycluster_resp::{Args, Reply, parse_i64};
+use pycluster_resp::{Arg, Args, Reply, parse_i64};
 
 use super::Completion;
+use crate::backend::Backend;
 use crate::client::{Batch, Client, Kind, Operation};
-use crate::redis::Merge;
+use crate::redis::{Merge, check_last_request};
 use crate::routes::Route;
 
 /// The SHA-1 digest, without whitespace, of the script with which Laravel 12 flushes a tag. The script deletes its
@@ -104,7 +105,7 @@ pub(super) fn complete_set_operation(
 }
 
 /// Adds the operations of an EVAL if it is Laravel's flush of a tag, and returns whether it is.
-pub(crate) fn push_tag_flush(client: &mut Client, args: Args<'_>) -> bool {
+pub(crate) fn push_tag_flush(client: &mut Client, backend: &Backend, args: Args<'_>) -> bool {
     let source = args.get(1);
     if !TAG_FLUSH_BYTES.contains(&source.len()) || memchr::memmem::find(source, b"ZREM").is_none() {
         return false;
@@ -125,7 +126,19 @@ pub(crate) fn push_tag_flush(client: &mut Client, args: Args<'_>) -> bool {
     // An entry must not outlive its place in the tag. The first deletion covers a failure of a later step, and the
     // second one covers an entry that another client has stored in between.
     push_steps(&mut client.batch, &[deletions.clone(), removals.collect(), deletions], response.take_all());
+    check_tag_flush(client, backend, args, key_count);
     true
+}
+
+/// Checks the permissions for the script, and for the commands that it calls.
+fn check_tag_flush(client: &mut Client, backend: &Backend, args: Args<'_>, key_count: usize) {
+    let owned = |args: &[&[u8]]| args.iter().map(|arg| Arg::from(arg.to_vec())).collect::<Vec<_>>();
+    let removals = args.iter_from(4 + key_count).map(|tag| owned(&[b"ZREM", tag, b""]));
+    let called: Vec<_> = removals.chain([owned(&[b"DEL", args.get(3)])]).collect();
+    let registry = backend.options.commands.registry;
+    let commands = called.iter().map(|command| Args::from_owned(command)).chain([args]);
+    let commands = commands.filter_map(|args| Some((registry.find(args.get(0))?.spec, args)));
+    check_last_request(client, backend, commands, false);
 }
 
 pub(super) fn complete_step(client: &mut Client, operations: Range<usize>, steps: &Steps) {

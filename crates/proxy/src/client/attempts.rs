@@ -161,7 +161,7 @@ impl Client {
         backend.counters.retries += 1;
     }
 
-    pub(super) fn complete_with_error(&mut self, index: usize, text: &[u8]) {
+    pub(crate) fn complete_with_error(&mut self, index: usize, text: &[u8]) {
         let mut reply = Reply::default();
         reply.error_bytes(text);
         // The retry of an earlier read must not repeat this one, which loses its token and could see a later write.

@@ -170,6 +170,17 @@ impl Batch {
         self.group_from(first, completion);
     }
 
+    /// Makes the last `count` operations a group of checks, for which the group that precedes them so far waits.
+    pub(crate) fn move_before_last_group(&mut self, count: usize, completion: Completion) {
+        let mut request =
+            self.groups.pop_back().expect("the checks should follow the group of their request");
+        let checks = request.operations.start..request.operations.start + count;
+        self.operations[checks.start..].rotate_right(count);
+        self.operations[checks.end].awaits_checks = true;
+        request.operations = checks.end..self.operations.len();
+        self.groups.extend([Group { operations: checks, completion }, request]);
+    }
+
     /// Copies a range of the request buffer to a link's output.
     #[inline]
     pub(crate) fn copy_request(&self, range: Range<usize>, out: &mut Reply) {

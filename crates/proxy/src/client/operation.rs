@@ -154,6 +154,8 @@ pub(crate) struct Operation {
     pub(crate) lane: Lane,
     /// The operation is sent only when all earlier operations of the client have their replies.
     pub(crate) is_barrier: bool,
+    /// The operation is sent only when the preceding permission checks have been handled (`redis/permissions.rs`).
+    pub(crate) awaits_checks: bool,
     /// The operation must not overtake the earlier requests of other clients (`worker/rounds.rs`).
     pub(crate) needs_round: bool,
     /// The operation runs a script, and therefore needs a round whenever a subscription is unconfirmed.
@@ -189,6 +191,7 @@ impl Operation {
             scope: if let Route::Slot(slot) = route { Scope::Slot(slot) } else { Scope::None },
             lane: Lane::Shared,
             is_barrier: false,
+            awaits_checks: false,
             needs_round: kind == Kind::Publish,
             runs_script: false,
             needs_record: false,

@@ -168,6 +168,9 @@ impl Client {
     fn try_send(&mut self, backend: &mut Backend, index: usize) -> bool {
         let now_us = backend.now_us();
         let operation = &self.batch.operations[index];
+        if operation.awaits_checks && self.batch.head < index {
+            return false;
+        }
         let is_isolated = now_us < self.schedule.isolated_until_us
             && self.dedicated.is_none()
             && operation.details.as_ref().is_none_or(|details| details.pool.is_none());

@@ -2,7 +2,7 @@
 //! proxy only determines how it is retried, and whether a shared link may carry it.
 
 use pycluster_protocol::proxy_link::{
-    MEMCACHED_COMMAND, OWN_LINK_PREFIX, READY_COMMAND, REJECT_COMMAND, SLOTS_COMMAND,
+    MEMCACHED_COMMAND, OWN_LINK_PREFIX, PERMISSION_COMMAND, READY_COMMAND, REJECT_COMMAND, SLOTS_COMMAND,
 };
 use pycluster_protocol::{CommandError, CommandSpec, Flags, Group, is_http_request};
 use pycluster_resp::Args;
@@ -290,5 +290,6 @@ fn role_of(name: &str, args: Args<'_>) -> Role {
 
 /// Returns whether a node would take an unknown command for one of the proxy's own requests.
 fn is_link_command(name: &[u8]) -> bool {
-    name.starts_with(OWN_LINK_PREFIX) || name == MEMCACHED_COMMAND || name == SLOTS_COMMAND
+    name.starts_with(OWN_LINK_PREFIX)
+        || [MEMCACHED_COMMAND, PERMISSION_COMMAND, SLOTS_COMMAND].contains(&name)
 }

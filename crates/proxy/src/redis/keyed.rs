@@ -6,7 +6,7 @@ use pycluster_resp::Args;
 use pycluster_resp::slot::{SlotIndex, key_slot};
 
 use super::merge::Merge;
-use super::{Completion, blocking};
+use super::{Completion, blocking, check_last_request};
 use crate::backend::{Backend, Digest};
 use crate::cache_port::{self, refuse};
 use crate::client::{Batch, Client, Kind, Operation, Scope};
@@ -19,8 +19,9 @@ pub(super) const CROSS_SLOT_ERROR: CommandError = CommandError::from_static(
 );
 
 /// The slots of a command's keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Placement {
+    #[default]
     NoKeys,
     Slot(SlotIndex),
     Several,
@@ -123,12 +124,21 @@ pub(super) fn push(
     check_for_queue(client, backend, spec, args)?;
     let is_cache_port = backend.options.purpose == Purpose::Cache;
     let runs_script = spec.flags.contains(Flags::NO_MANDATORY_KEYS);
-    if runs_script && is_cache_port && spec.name == "eval" && cache_port::push_tag_flush(client, args) {
+    if runs_script
+        && is_cache_port
+        && spec.name == "eval"
+        && cache_port::push_tag_flush(client, backend, args)
+    {
         return Ok(());
     }
     let placement = Placement::of(spec, args);
     if placement == Placement::Several && backend.options.is_sharded {
-        return push_split(client, backend, spec, args);
+        push_split(client, backend, spec, args)?;
+        // A denied part of a read fails the whole command, and the other parts have no effect.
+        if kind_of(spec) == Kind::Write {
+            check_last_request(client, backend, [(spec, args)], false);
+        }
+        return Ok(());
     }
     let mut operation = operation_for(backend, placement, kind_of(spec));
     operation.needs_round = backend.may_serve_disconnected(spec);
@@ -153,7 +163,7 @@ pub(super) fn push(
     Ok(())
 }
 
-/// Refuses the commands and scripts of a job queue at a cache port.
+/// Refuses the commands and scripts of a job queue, and Celery's chords, at a cache port.
 #[inline]
 pub(super) fn check_for_queue(
     client: &Client,
@@ -161,10 +171,13 @@ pub(super) fn check_for_queue(
     spec: &CommandSpec,
     args: Args<'_>,
 ) -> Result<(), CommandError> {
-    if spec.group == Group::String || backend.options.purpose != Purpose::Cache {
+    if backend.options.purpose != Purpose::Cache
+        || (spec.group == Group::String && !cache_port::may_be_chord_size(args.get(1)))
+    {
         return Ok(());
     }
     let checked = match spec.name {
+        "set" | "setex" | "del" => cache_port::check_chord(spec, args, backend.options.splits_transactions),
         "eval" => cache_port::check_script(args.get(1)),
         "script|load" => cache_port::check_script(args.get(2)),
         _ => Ok(()),

@@ -7,6 +7,7 @@ mod info;
 mod keyed;
 mod keyless;
 mod merge;
+mod permissions;
 mod pubsub;
 mod resubscribe;
 mod search;
@@ -17,6 +18,7 @@ mod transaction;
 pub(crate) use client_list::describe;
 pub(crate) use forward::{Forecast, write_adjusted_reply};
 pub(crate) use merge::Merge;
+pub(crate) use permissions::check_last_request;
 pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing};
 pub(crate) use resubscribe::{
     confirm_restore, fail_restore, is_restoring, restore_subscriptions, retry_restore,
@@ -47,6 +49,10 @@ pub(crate) enum Completion {
     LastIds(Box<blocking::StreamRead>),
     Session(Box<session::Change>),
     Watched(Option<SlotIndex>),
+    /// The replies show whether the user may run the request of the next group.
+    Permissions {
+        is_transaction: bool,
+    },
     /// The replies are those of a transaction's parts.
     Executed(Vec<transaction::SplitCommand>),
     Subscribed(SubscriptionKind, Vec<Vec<u8>>),
@@ -116,6 +122,9 @@ pub(crate) fn complete(
         Completion::LastIds(read) => blocking::complete_last_ids(client, operations, *read),
         Completion::Session(change) => session::complete(client, backend, operations, *change),
         Completion::Watched(slot) => transaction::complete_watch(client, operations.start, slot),
+        Completion::Permissions { is_transaction } => {
+            permissions::complete(client, operations, is_transaction)
+        }
         Completion::Executed(commands) => transaction::complete_split(client, backend, operations, &commands),
         Completion::Subscribed(kind, names) => {
             pubsub::complete_subscribe(client, backend, operations, kind, names)

@@ -16,9 +16,12 @@ use super::keyed::{
 use super::keyless::{awaits_commit, covers_all_shards, is_stateless, needs_one_shard};
 use super::merge::Merge;
 use super::search::is_search_command;
-use super::{Completion, unsupported};
+use super::{Completion, check_last_request, unsupported};
 use crate::backend::{Backend, Lane};
-use crate::cache_port::{self, can_use_undeclared_keys, check_split_transaction, node_refusal, refuse};
+use crate::cache_port::{
+    self, NOT_A_BATCH_ERROR, can_use_undeclared_keys, check_split_transaction, is_batch_command,
+    node_refusal, refuse,
+};
 use crate::client::{Batch, Client, Kind, Operation, QueuedCommands, Scope};
 use crate::shared::Purpose;
 use crate::table::Key;
@@ -32,10 +35,29 @@ const CROSS_SLOT_TRANSACTION_ERROR: &str = "CROSSSLOT Keys in the transaction do
 pub(crate) struct Transaction {
     store: ArgStore,
     commands: Vec<(&'static CommandSpec, StoredArgs, Placement)>,
+    /// The slots of all commands.
+    placement: Placement,
+    /// A command does not fit a batch (`cache_port/batches.rs`).
+    needs_atomicity: bool,
     pub is_aborted: bool,
 }
 
 impl Transaction {
+    fn push(&mut self, spec: &'static CommandSpec, args: Args<'_>, placement: Placement) {
+        self.commands.push((spec, self.store.push(args), placement));
+        self.placement = self.placement.union(placement);
+        self.needs_atomicity |= !is_batch_command(spec, args) && !is_stateless(spec);
+    }
+
+    /// Returns the error for a transaction that spans slots, if the port must not split it.
+    fn split_refusal(&self, backend: &Backend) -> Option<CommandError> {
+        match backend.options.purpose {
+            _ if self.placement != Placement::Several || backend.options.splits_transactions => None,
+            Purpose::Cache => self.needs_atomicity.then_some(NOT_A_BATCH_ERROR),
+            _ => Some(CommandError::from_static(CROSS_SLOT_TRANSACTION_ERROR)),
+        }
+    }
+
     pub(crate) fn len_bytes(&self) -> usize {
         self.store.len_bytes() + size_of_val(self.commands.as_slice())
     }
@@ -54,9 +76,7 @@ impl Transaction {
             let owned: Vec<_> = command.into_iter().map(Arg::from).collect();
             let args = Args::from_owned(&owned);
             match registry.resolve_and_check_arity(registry.find(args.get(0)), args) {
-                Ok(Entry { spec, .. }) => {
-                    transaction.commands.push((spec, transaction.store.push(args), Placement::of(spec, args)))
-                }
+                Ok(Entry { spec, .. }) => transaction.push(spec, args, Placement::of(spec, args)),
                 Err(_) => transaction.is_aborted = true,
             }
         }
@@ -154,7 +174,12 @@ pub(super) fn queue(
     if let Some(transaction) =
         client.state_mut().transaction.as_mut().filter(|transaction| !transaction.is_aborted)
     {
-        transaction.commands.push((spec, transaction.store.push(args), placement));
+        transaction.push(spec, args, placement);
+        if backend.options.purpose == Purpose::Cache
+            && let Some(error) = transaction.split_refusal(backend)
+        {
+            return Err(refuse(client, backend, spec.name, error));
+        }
     }
     client.respond(|reply| reply.simple("QUEUED"));
     Ok(())
@@ -240,10 +265,7 @@ fn push_watch(
 fn execute(client: &mut Client, backend: &mut Backend) {
     let state = client.state_mut();
     let (transaction, watch) = (state.transaction.take().unwrap_or_default(), state.watch);
-    let placement = transaction
-        .commands
-        .iter()
-        .fold(watched_placement(watch), |all, (.., placement)| all.union(*placement));
+    let placement = transaction.placement.union(watched_placement(watch));
     let result = if transaction.is_aborted {
         Err(CommandError::from_static("EXECABORT Transaction discarded because of previous errors."))
     } else if placement != Placement::Several || !backend.options.is_sharded {
@@ -252,10 +274,10 @@ fn execute(client: &mut Client, backend: &mut Backend) {
         Ok(())
     } else if watch.is_some() {
         Err(CROSS_SLOT_ERROR)
-    } else if backend.options.splits_transactions {
-        push_split(&mut client.batch, backend, &transaction)
+    } else if let Some(error) = transaction.split_refusal(backend) {
+        Err(error)
     } else {
-        Err(CommandError::from_static(CROSS_SLOT_TRANSACTION_ERROR))
+        push_split(client, backend, &transaction)
     };
     if let Err(mut error) = result {
         if error.as_bytes().starts_with(b"CROSSSLOT") {
@@ -290,7 +312,7 @@ fn push_whole(
 }
 
 /// Runs one transaction per slot, and then one for the commands without keys.
-fn push_split(batch: &mut Batch, backend: &Backend, transaction: &Transaction) -> Result<(), CommandError> {
+fn push_split(client: &mut Client, backend: &Backend, transaction: &Transaction) -> Result<(), CommandError> {
     // The commands of each slot, each with the index of its part.
     let mut by_slot: BTreeMap<u16, Vec<(usize, usize)>> = BTreeMap::new();
     let mut splits = Vec::new();
@@ -313,6 +335,7 @@ fn push_split(batch: &mut Batch, backend: &Backend, transaction: &Transaction) -
         let commands = transaction.commands.iter().zip(&splits);
         check_split_transaction(commands.map(|((spec, ..), (slots, _))| (*spec, slots.as_slice())))?;
     }
+    let batch = &mut client.batch;
     let first = batch.operations.len();
     for (slot, parts) in &by_slot {
         let mut builder =
@@ -333,6 +356,8 @@ fn push_split(batch: &mut Batch, backend: &Backend, transaction: &Transaction) -
         merge: split.map_or(Merge::AllSucceeded, |split| split.merge),
     });
     batch.group_from(first, Completion::Executed(commands.collect()).into());
+    let queued = transaction.commands.iter().map(|(spec, stored, _)| (*spec, transaction.store.get(*stored)));
+    check_last_request(client, backend, queued, true);
     Ok(())
 }
 

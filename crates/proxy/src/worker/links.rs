@@ -5,8 +5,8 @@ use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use pycluster_protocol::proxy_link::{
-    DEPARTURE_NOTICE, DISK_READ_REPLY, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX, SKIPPED_REPLY,
-    is_transient,
+    ALLOWED_NOTICE, DEPARTURE_NOTICE, DISK_READ_REPLY, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX,
+    SKIPPED_REPLY, USER_CHANGED_NOTICE, is_transient,
 };
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
@@ -158,8 +158,7 @@ impl Worker {
         if link.awaits_handshake {
             return self.handle_handshake_reply(key, frame).map(|()| None);
         }
-        if frame[0] == HALT_BYTE && frame == DEPARTURE_NOTICE {
-            link.is_departing = true;
+        if frame[0] == HALT_BYTE && handle_notice(link, frame) {
             return Ok(None);
         }
         if (link.lane == Lane::Dedicated || link.is_tracking) && self.handle_own_frame(key, frame)? {
@@ -334,6 +333,19 @@ impl Worker {
         }
         enqueue(&mut self.queued, client);
     }
+}
+
+/// Applies a frame to its link if it is a notice, which answers no request. Returns whether it is.
+#[cold]
+fn handle_notice(link: &mut Link, frame: &[u8]) -> bool {
+    match frame.strip_prefix(ALLOWED_NOTICE).map(<[u8]>::trim_ascii_end) {
+        Some(name) if link.allowed_commands.iter().any(|known| known == name) => {}
+        Some(name) => link.allowed_commands.push(name.to_vec()),
+        None if frame == USER_CHANGED_NOTICE => link.allowed_commands.clear(),
+        None if frame == DEPARTURE_NOTICE => link.is_departing = true,
+        None => return false,
+    }
+    true
 }
 
 fn connection_failure(error: Errno) -> LinkFailure {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use pycluster_config::Config;
+use pycluster_protocol::proxy_link::USER_CHANGED_NOTICE;
 use pycluster_protocol::{INTERNAL_USER, SubscriptionKind, proxy_token, relay_token};
 use pycluster_system::clock::Now;
 
@@ -165,6 +166,7 @@ impl AccessControl {
         old: &Arc<User>,
         new: Option<&Arc<User>>,
     ) {
+        withdraw_allowed_commands(clients, old);
         let loses_channels = new.is_none_or(|new| !new.covers_channels_of(old));
         let loses_logins = new.is_none_or(|new| !new.accepts_logins_of(old));
         let default = self.users.default_user().clone();
@@ -203,6 +205,32 @@ impl AccessControl {
         for key in to_disconnect {
             clients.kill(key);
         }
+    }
+}
+
+/// Makes the proxies check the permissions for the split requests of `user` again.
+fn withdraw_allowed_commands(clients: &mut Clients, user: &Arc<User>) {
+    let (mut notified, mut to_disconnect) = (Vec::new(), Vec::new());
+    for client in clients.others_mut() {
+        let session = &mut client.session;
+        if !session.flags.contains(SessionFlags::SKIPS_PERMISSION_CHECKS) || !Arc::ptr_eq(&session.user, user)
+        {
+            continue;
+        }
+        session.flags.remove(SessionFlags::SKIPS_PERMISSION_CHECKS);
+        // The notice must not appear within an incomplete reply.
+        if session.partial_reply.is_some() || session.listing.is_some() {
+            to_disconnect.push(client.key);
+        } else {
+            client.reply.raw(USER_CHANGED_NOTICE);
+            notified.push(client.key);
+        }
+    }
+    for key in notified {
+        clients.schedule_processing(key);
+    }
+    for key in to_disconnect {
+        clients.kill(key);
     }
 }
 

@@ -36,13 +36,19 @@ impl AllowedCommands {
     /// Returns whether the command may run with these arguments.
     #[inline]
     pub(super) fn allows(&self, spec: &CommandSpec, id: usize, args: Args<'_>) -> bool {
-        let bits = self.bits.get(id / WORD_BITS).copied().unwrap_or_else(|| self.default_bits());
-        bits >> (id % WORD_BITS) & 1 == 1
+        self.allows_any_args(id)
             || spec.flags.contains(Flags::NO_AUTH)
             || self
                 .first_args
                 .iter()
                 .any(|(command, arg)| *command == id && args.get(1).eq_ignore_ascii_case(arg))
+    }
+
+    /// Returns whether the command may run whatever its first argument is.
+    #[inline]
+    pub(super) fn allows_any_args(&self, id: usize) -> bool {
+        let bits = self.bits.get(id / WORD_BITS).copied().unwrap_or_else(|| self.default_bits());
+        bits >> (id % WORD_BITS) & 1 == 1
     }
 
     /// Returns the bits for commands that no rule has mentioned.

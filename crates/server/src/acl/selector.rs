@@ -1,6 +1,6 @@
 //! An ACL selector: one self-contained set of permissions.
 
-use pycluster_protocol::Registry;
+use pycluster_protocol::{Entry, Flags, Registry};
 use pycluster_resp::glob::Pattern;
 
 use super::commands::AllowedCommands;
@@ -115,6 +115,14 @@ impl Selector {
             request.check_channels(|channel, is_pattern| matches_channel(patterns, channel, is_pattern))?;
         }
         Ok(())
+    }
+
+    /// Returns whether this selector allows every request of a command.
+    pub(super) fn allows_any_args(&self, entry: Entry) -> bool {
+        self.commands.allows_any_args(entry.id)
+            && self.keys.allows_all()
+            && self.databases.allows_all()
+            && (self.channels.allows_all() || !entry.spec.flags.contains(Flags::PUBSUB))
     }
 
     /// Returns whether `access` is granted for every key.

@@ -1,5 +1,6 @@
 //! An ACL user.
 
+use pycluster_protocol::Entry;
 use pycluster_resp::glob::Pattern;
 use pycluster_resp::split_args;
 
@@ -124,6 +125,11 @@ impl User {
             }
         }
         Err(denial)
+    }
+
+    /// Returns whether the user may run a command with any arguments.
+    pub fn allows_any_args(&self, entry: Entry) -> bool {
+        self.all_selectors().any(|selector| selector.allows_any_args(entry))
     }
 
     /// Returns whether a single selector both allows the request and grants `access` to every key.

@@ -111,6 +111,8 @@ bitflags! {
         const PROVISIONAL = 1 << 44;
         /// The user has changed since the login, so the same credentials may be refused on another connection.
         const OUTDATED_LOGIN = 1 << 45;
+        /// The link's proxy skips the permission checks of some commands until it is notified that the user has changed.
+        const SKIPS_PERMISSION_CHECKS = 1 << 62;
         /// With any of these flags, the client of a closed link may continue on another link.
         const RESUMABLE = Self::INTERRUPTED.bits() | Self::INPUT_CLOSED.bits();
         /// The session runs the commands of a script that a proxy has sent.

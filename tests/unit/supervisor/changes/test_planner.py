@@ -27,7 +27,14 @@ from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.errors import ConflictError
 
 PORTS = (
-    ("cache:6380", "cache:6380,timeout=2", "cache:6380,timeout=9", "cache:6380=0"),
+    (
+        "cache:6380",
+        "cache:6380,timeout=2",
+        "cache:6380,timeout=9",
+        "cache:6380,transactions=per-shard",
+        "cache:6380,transactions=batches",
+        "cache:6380=0",
+    ),
     ("redis:6379", "redis:6379,maxmemory=50mb", "redis:6379,maxmemory-policy=allkeys-lru,timeout=3"),
     ("proxy:6381", "proxy:6381,transactions=per-shard", "proxy:6381=0"),
 )
@@ -97,8 +104,12 @@ def test_applied_plan_reaches_the_description_and_leaves_nothing_to_plan() -> No
                 )
             for port in options.ports:
                 actual = config.ports.get(port.number)
-                timeout_ms = port.timeout_ms or (actual.timeout_ms if actual else 0)
-                assert actual == (None if port.is_closed else attrs.evolve(port, timeout_ms=timeout_ms))
+                expected = attrs.evolve(
+                    port, timeout_ms=port.timeout_ms or (actual.timeout_ms if actual else 0)
+                )
+                if actual and port.splits_transactions is None:
+                    expected = attrs.evolve(expected, splits_transactions=actual.splits_transactions)
+                assert actual == (None if port.is_closed else expected)
             for number, settings in options.port_settings.items():
                 assert settings.items() <= config.port_settings[number].items()
         again = cluster.plan(host, options)

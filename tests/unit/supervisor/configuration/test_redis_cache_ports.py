@@ -16,6 +16,7 @@ from pycluster.node.proxy.spec import ProxyPort
 from pycluster.supervisor.changes.checks.databases import cache_database_warnings
 from pycluster.supervisor.changes.joining import JoiningHost, JoinTarget
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.port_facts import describe_ports, with_port_facts
 from pycluster.supervisor.configuration.ports import Port
 from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.directory.config_file import from_plain, to_plain
@@ -46,7 +47,7 @@ def test_only_the_proxy_listens_on_a_redis_port(config: ClusterConfig) -> None:
     assert (
         ProxyPort(port=6379, plain_port=6379, timeout_ms=2_000, purpose="redis") in proxy_config(config).ports
     )
-    assert ProxyPort(port=6380, splits_transactions=True, purpose="cache") in proxy_config(config).ports
+    assert ProxyPort(port=6380, purpose="cache") in proxy_config(config).ports
     assert sum(plan.plain_port == 6379 for plan in config.nodes) == 2
     assert config.shared_ports == (6381, 11211)
     assert config.node_listener_ports(6379) == ()
@@ -58,6 +59,20 @@ def test_repeated_options_change_only_the_given_values(config: ClusterConfig, ch
     changed = change("redis:6379,maxmemory=1gb")
     assert (changed.proxy_ports, changed.port_settings) == (config.proxy_ports, {6379: {"maxmemory": "1gb"}})
     assert change("cache:6380,timeout=1").ports[6380] == Port(6380, "cache", timeout_ms=1_000)
+
+
+def test_cache_port_keeps_per_shard_until_an_option_removes_it(config: ClusterConfig, change: Change) -> None:
+    splitting = change("cache:6380,transactions=per-shard cache:6380,timeout=5")
+    assert ProxyPort(port=6380, splits_transactions=True, purpose="cache") in proxy_config(splitting).ports
+    assert planned_config(port_options("cache:6380 cache:6380,timeout=5"), splitting) == splitting
+    assert planned_config(port_options("cache:6380,transactions=batches"), splitting) == config
+    assert with_port_facts(config, describe_ports(splitting)) == splitting
+    assert with_port_facts(splitting, describe_ports(config)) == config
+
+
+def test_cache_port_of_release_0_9_0_is_per_shard(config: ClusterConfig) -> None:
+    described = with_port_facts(config, {"port 6380": "cache", "port 6380 timeout": "5000"})
+    assert describe_ports(described)["port 6380 transactions"] == "per-shard"
 
 
 def test_redis_port_evicts_only_under_its_own_policy(config: ClusterConfig, change: Change) -> None:
@@ -94,7 +109,8 @@ def test_conversion_keeps_the_nodes_and_starts_no_eviction(
         ("redis:6390=0,timeout=1", "expected PORT"),
         ("redis:6390,timeout=0", "timeout must be between"),
         ("redis:6390,hz=20", "hz cannot be set per port"),
-        ("cache:6390,maxmemory=1gb", "unknown option maxmemory; the only option is timeout"),
+        ("cache:6390,maxmemory=1gb", "unknown option maxmemory; the options are transactions and timeout"),
+        ("cache:6390,transactions=atomic", "transactions must be batches or per-shard"),
         ("redis:6379 redis:6379=0", "6379 cannot be both opened and closed"),
         ("redis:6390 cache:6390", "port 6390 was given to both --redis-port and --cache-port"),
         ("redis:6381 plain:6381=0", "given to both --redis-port and --plain-port"),
@@ -148,7 +164,8 @@ def test_single_database_gets_a_remedy(config: ClusterConfig) -> None:
     assert "up --cluster-databases 16" in warning
 
 
-def test_joining_host_inherits_both_ports() -> None:
+@pytest.mark.parametrize("batch_ports", [(), (6380,)])
+def test_joining_host_inherits_both_ports(batch_ports: tuple[int, ...]) -> None:
     cluster_map = planned_cluster_map()
     *sharded, last = cluster_map.shards
     reply = ClusterInfoReply(
@@ -161,12 +178,14 @@ def test_joining_host_inherits_both_ports() -> None:
         secret="of nodes",
         redis_ports={"6379": 2_000},
         cache_ports={"6380": 5_000},
+        batch_ports=batch_ports,
     )
     identity = PeerIdentity(host_id="b" * 40, bus_host="127.0.0.1", bus_port=17001)
     joiner = JoiningHost(JoinTarget(host="127.0.0.1", port=17000, secret="secret"), identity, reply)
     for text in ("", "redis:6379 cache:6380"):
         joined = port_options(text).config_for_join(joiner, Supplies())
-        assert joined.proxy_ports == [Port(6379, "redis", timeout_ms=2_000), Port(6380, "cache")]
+        cache_port = Port(6380, "cache", splits_transactions=not batch_ports)
+        assert joined.proxy_ports == [Port(6379, "redis", timeout_ms=2_000), cache_port]
         assert joined.shared_ports == ()
     with pytest.raises(InputError, match="--redis-port 6390: the cluster has no such port"):
         port_options("redis:6390").config_for_join(joiner, Supplies())

@@ -6,9 +6,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
 use pycluster_protocol::proxy_link::{
-    CLIENT_COMMAND, DISCONNECTED_REPLY, DISK_READ_REPLY, LARGE_REPLY, NO_DISK_WAIT_OPTION,
-    NO_KEY_WAIT_OPTION, PUSH_PREFIX, RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN, SEGMENT_COMMAND,
-    SHARED_BYTES_MAX, SKIPPED_REPLY,
+    ALLOWED_NOTICE, CLIENT_COMMAND, DISCONNECTED_REPLY, DISK_READ_REPLY, LARGE_REPLY, NO_DISK_WAIT_OPTION,
+    NO_KEY_WAIT_OPTION, PERMISSION_COMMAND, PUSH_PREFIX, RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN,
+    SEGMENT_COMMAND, SHARED_BYTES_MAX, SKIPPED_REPLY, USER_CHANGED_NOTICE,
 };
 use pycluster_resp::frames::{FrameScanner, bulk_strings};
 use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
@@ -422,6 +422,11 @@ impl NodeLink {
                 out.bulk(&command[1]);
                 out.integer(self.channel.is_some().into());
             }
+            PERMISSION_COMMAND => {
+                let allowed = [ALLOWED_NOTICE, b"mset\r\n"].concat();
+                out.raw(node.dice.pick(&[&allowed[..], USER_CHANGED_NOTICE, b""]));
+                out.ok();
+            }
             b"ECHO" => out.bulk(&command[1]),
             b"DBSIZE" => {
                 out.integer(node.slots.iter().map(|(first, last)| i64::from(last - first + 1)).sum())
@@ -472,10 +477,12 @@ fn is_token_on_read(command: &Command) -> bool {
 }
 
 fn keys_of(command: &[Vec<u8>]) -> Vec<&[u8]> {
-    let is_pub_sub = command[0].eq_ignore_ascii_case(b"PUBLISH") || command[0].starts_with(b"LINK");
+    let is_keyless = command[0].eq_ignore_ascii_case(b"PUBLISH")
+        || command[0].starts_with(b"LINK")
+        || command[0] == PERMISSION_COMMAND;
     command
         .iter()
         .map(Vec::as_slice)
-        .filter(|arg| !is_pub_sub && arg.starts_with(b"{") && arg.get(2..4) == Some(b"}:"))
+        .filter(|arg| !is_keyless && arg.starts_with(b"{") && arg.get(2..4) == Some(b"}:"))
         .collect()
 }
