@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import attrs
 
+from pycluster.client.address import Address
 from pycluster.client.connections.gevent_support import GreenThread, has_green_threads
 from pycluster.client.errors import AuthenticationError, ClosedError, ClusterError, DeadlineExceededError
 from pycluster.client.forks import after_fork, check_fork, defer_forks
@@ -22,9 +23,10 @@ from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import canonical_key
 from pycluster.client.patterns.steps.outages import AnyCluster
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps
-from pycluster.client.protocol.resp import Argument
+from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.client.routing.outages import assess_failure
+from pycluster.client.slots import key_slot
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -69,6 +71,20 @@ def is_queued(client: AnyCluster, key: Argument) -> bool:
     """Return whether the deletion of a key is pending."""
     check_fork()
     return bool(QUEUED) and (target_of(client), canonical_key(key)) in QUEUED
+
+
+def queued_by_shard(client: AnyCluster) -> dict[Address | None, list[str]]:
+    """Return the keys of a client's pending deletions, grouped by their primary."""
+    shards: dict[Address | None, list[str]] = {}
+    target = target_of(client)
+    for one, key in QUEUED.copy():
+        if one == target:
+            shards.setdefault(_primary_of(client, key), []).append(key)
+    return shards
+
+
+def _primary_of(client: AnyCluster, key: str) -> Address | None:
+    return client._executor.router.slots.primary(key_slot(encode(key)))
 
 
 class DeletionQueue:
@@ -207,7 +223,8 @@ after_fork(DELETIONS.reset)
 def replay_first[R](client: AnyCluster, steps: Steps[R]) -> Steps[R]:
     """Run ``steps``, and replay the pending deletion of each key before a command uses that key.
 
-    If the replay fails, the command is not sent, and fails with the same error.
+    If the replay fails, the command is not sent, and fails with the same error. A probe that ends an outage
+    also replays the other deletions of its shard.
     """
     check_fork()
     return _intercept(steps, lambda step: _send_after_replay(client, step))
@@ -219,8 +236,15 @@ def _send_after_replay(client: AnyCluster, step: Send | SendAll) -> Steps[Any]:
     requests = [step.request] if isinstance(step, Send) else step.requests
     keys = ["" if request.key is None else canonical_key(request.key) for request in requests]
     wait_ms = client.options.timeout_ms if step.hurry is None else step.hurry.limit_ms
-    errors = yield from _with_budget(DELETIONS.replay(target_of(client), {*keys}, wait_ms), step.hurry)
-    if not errors:
+
+    def replay(names: Collection[str]) -> Steps[dict[str, ClusterError]]:
+        return _with_budget(DELETIONS.replay(target_of(client), names, wait_ms), step.hurry)
+
+    if isinstance(step, Send) and step.is_probe:
+        reply = yield step
+        yield from replay(queued_by_shard(client).get(_primary_of(client, keys[0]), ()))
+        return reply
+    if not (errors := (yield from replay({*keys}))):
         return (yield step)
     if isinstance(step, Send):
         raise errors[keys[0]]

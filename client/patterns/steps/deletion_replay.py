@@ -7,23 +7,26 @@ or belong to an event loop that has finished. It waits by sleeping, so a fork ne
 import itertools
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 import attrs
 
-from pycluster.client.address import Address
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
-from pycluster.client.patterns.steps.deletion_queue import DELETIONS, QUEUED, Target, target_of
+from pycluster.client.patterns.steps.deletion_queue import (
+    DELETIONS,
+    QUEUED,
+    Target,
+    queued_by_shard,
+    target_of,
+)
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.outages import AnyCluster
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
-from pycluster.client.protocol.resp import encode
 from pycluster.client.routing.outages import assess_failure
-from pycluster.client.slots import key_slot
 
 log = logging.getLogger(__name__)
 
@@ -45,12 +48,12 @@ def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]
     driver = BlockingDriver(client, replays_first=False)
     try:
         while not should_exit(idle_passes >= IDLE_PASSES_MAX):
-            keys = [key for one, key in QUEUED.copy() if one == target]
-            idle_passes = 0 if keys else idle_passes + 1
+            has_work = any(one == target for one, _ in QUEUED.copy())
+            idle_passes = 0 if has_work else idle_passes + 1
             try:
-                if keys:
+                if has_work:
                     client._ensure_loaded()
-                    driver.run(_replay(client, target, keys), hurry=client.breaker.budget)
+                    driver.run(_replay(target, queued_by_shard(client).values()), hurry=client.breaker.budget)
             except ClusterError as exc:
                 log.debug("failed to replay the queued deletions, will retry: %s", exc)
             except Exception:  # from `address_remap`, for example; no other thread would replay them
@@ -67,16 +70,12 @@ def _own_client(source: AnyCluster) -> Cluster[Any]:
     return Cluster(None, seeds=[*source._seeds, *source.primaries, *source.replicas], **settings)
 
 
-def _replay(client: Cluster[Any], target: Target, keys: list[str]) -> Steps[None]:
+def _replay(target: Target, shards: Iterable[list[str]]) -> Steps[None]:
     """Replay the deletions of each shard that responds to a probe.
 
     Callers wait for the replay of their keys, so none starts on a silent shard.
     """
-    shards: dict[Address | None, list[str]] = {}
-    primary = client._executor.router.slots.primary
-    for key in keys:
-        shards.setdefault(primary(key_slot(encode(key))), []).append(key)
-    probes = {pending[int(random_fraction() * len(pending))]: pending for pending in shards.values()}
+    probes = {pending[int(random_fraction() * len(pending))]: pending for pending in shards}
     for probe in (yield from _find_available(list(probes))):
         for batch in itertools.batched(probes[probe], BATCH_SIZE, strict=False):
             available = yield from _find_available(batch)  # a proxy's address stands for several shards

@@ -35,7 +35,7 @@ def is_available(breaker: CircuitBreaker, key: Argument) -> Steps[bool]:
         return probe
     available = False
     try:
-        yield Send(read_request("EXISTS", key), breaker.probe_budget)
+        yield Send(read_request("EXISTS", key), breaker.probe_budget, is_probe=True)
         available = True
     except ClusterError as exc:
         available = not assess_failure(exc).opens_breaker

@@ -24,10 +24,12 @@ class Send:
     Attributes:
         request: The command.
         hurry: Fail-fast limits for this command, or None for the driver's default.
+        is_probe: Whether a reply ends the outage of the key's shard.
     """
 
     request: Request[Any]
     hurry: RetryBudget | None = None
+    is_probe: bool = False
 
 
 @attrs.define(eq=False)

@@ -163,6 +163,19 @@ def test_queued_key_is_not_listed_and_fails_strict_reads_until_its_replay(server
             strict.get("key")
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_whole_shard_is_replayed_before_it_is_read_again(server, cache, no_thread, is_async):
+    cache.set("other", 1)
+    client = cache._aclient if is_async else cache._client
+    assert asyncio.run(cache.aget("other")) == 1
+    open_breakers(cache)
+    cache.delete("key")
+    outages = client._executor.router.outages
+    outages |= dict.fromkeys(outages, 0)  # the probe is due
+    assert (asyncio.run(cache.aget("other")) if is_async else cache.get("other")) == 1
+    assert not is_stored(server, cache)
+
+
 def test_later_write_is_not_deleted(server, cache, no_thread):
     with refusing_writes(server):
         cache.delete("key")
