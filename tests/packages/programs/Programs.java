@@ -37,13 +37,13 @@ LongConsumer lettuce(String url) {
     var commands = client.connect().sync();
     return round -> {
         for (int key = 0; key < 8; key++) {
-            check(commands.incr("lettuce:" + key), 2 * round - 1);
+            check(commands.incr("lettuce:" + key), round);
         }
         commands.multi();
         for (int key = 0; key < 8; key++) {
-            commands.incr("lettuce:" + key);
+            commands.incr("{lettuce}:" + key);
         }
-        check(commands.exec().stream().filter(count -> count.equals(2 * round)).count(), 8L);
+        check(commands.exec().stream().filter(count -> count.equals(round)).count(), 8L);
     };
 }
 

@@ -11,15 +11,17 @@ KEYS = [f"redis-py:{number}" for number in range(8)]
 
 @contextmanager
 def redis_py(url):
-    """Increment counters alone and in the default pipeline, which is a transaction."""
+    """Use the default pipeline, which is a transaction, for counters in one slot and for a batch."""
     with redis.Redis.from_url(url) as client:
 
         def step(number):
-            assert [client.incr(key) for key in KEYS] == [2 * number - 1] * len(KEYS)
-            pipeline = client.pipeline()
+            assert [client.incr(key) for key in KEYS] == [number] * len(KEYS)
+            counters, batch = client.pipeline(), client.pipeline()
             for key in KEYS:
-                pipeline.incr(key)
-            assert pipeline.execute() == [2 * number] * len(KEYS)
+                counters.incr(f"{{redis-py}}{key}")
+                batch.set(f"latest:{key}", number).get(key)
+            assert counters.execute() == [number] * len(KEYS)
+            assert batch.execute() == [True, b"%d" % number] * len(KEYS)
 
         yield step
 

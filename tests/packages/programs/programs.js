@@ -34,9 +34,9 @@ const programs = {
   async ioredis() {
     const client = connectIoredis();
     return async (round) => {
-      assert.deepEqual(await Promise.all(keys.map((key) => client.incr(key))), keys.map(() => 2 * round - 1));
-      const replies = await client.multi(keys.map((key) => ["incr", key])).exec();
-      assert.deepEqual(replies, keys.map(() => [null, 2 * round]));
+      assert.deepEqual(await Promise.all(keys.map((key) => client.incr(key))), keys.map(() => round));
+      const replies = await client.multi(keys.map((key) => ["incr", `{${name}}${key}`])).exec();
+      assert.deepEqual(replies, keys.map(() => [null, round]));
     };
   },
 

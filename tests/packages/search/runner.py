@@ -1,4 +1,4 @@
-"""Runs the scenarios against a plain port and proxy ports. Used by `scripts/tools/search-packages`."""
+"""Runs the scenarios against each port in `SERVERS`. Used by `scripts/tools/search-packages`."""
 
 import itertools
 import os
@@ -26,7 +26,7 @@ SCENARIOS = (
     "mem0_memories",
     "crawlee_storage",
 )
-UNSUPPORTED = {("proxy", "crawlee_storage")}
+UNSUPPORTED = {("cache", "crawlee_storage")}
 """Crawlee's scripts access keys of several slots, and its names cannot contain a hash tag."""
 TESTS = Path(__file__).parents[2]
 TIMEOUT_S = 300
@@ -51,7 +51,7 @@ def _plain_port() -> Iterator[Server]:
 
 
 @contextmanager
-def _proxy_port() -> Iterator[Server]:
+def _cache_port() -> Iterator[Server]:
     with proxied_cluster(nodes=6, replicas=1, settings={"consistency": "acknowledged"}) as cluster:
         shards = itertools.cycle(range(3))
 
@@ -60,7 +60,7 @@ def _proxy_port() -> Iterator[Server]:
             cluster.wait_for_replica(primary)
             kill_process(primary.pid)
 
-        yield cluster.per_shard_port, kill_primary
+        yield cluster.open_port("--cache-port"), kill_primary
 
 
 @contextmanager
@@ -76,7 +76,7 @@ def _proxied_plain_port() -> Iterator[Server]:
         yield cluster.single_shard_port, kill_primary
 
 
-SERVERS = {"plain": _plain_port, "proxy": _proxy_port, "proxied-plain": _proxied_plain_port}
+SERVERS = {"plain": _plain_port, "cache": _cache_port, "proxied-plain": _proxied_plain_port}
 
 
 def run_scenario(python: str, name: str, server: Server) -> bool:

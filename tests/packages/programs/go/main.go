@@ -49,8 +49,8 @@ func goRedis(address string) step {
 		counters := []*redis.IntCmd{
 			client.Incr(ctx, key),
 			pipeline.Incr(ctx, key+":pipeline"),
-			transaction.Incr(ctx, key+":first"),
-			transaction.Incr(ctx, key+":second"),
+			transaction.Incr(ctx, "{"+key+"}:first"),
+			transaction.Incr(ctx, "{"+key+"}:second"),
 		}
 		for _, batch := range []redis.Pipeliner{pipeline, transaction} {
 			if _, err := batch.Exec(ctx); err != nil {
