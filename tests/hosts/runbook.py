@@ -127,20 +127,22 @@ class Runbook:
         self.keys[CACHE_PORT] = kept
 
     def save(self, *hosts: Host) -> None:
-        """Save a snapshot on every node, as a save point eventually would."""
+        """Run `SAVE` on every node, so that the cache has a snapshot after a power cut."""
         for host in hosts:
             for plan in host.cli.config.active_nodes:
                 with host.client(plan.port, is_admin=True) as client:
                     wait_until(partial(_try_save, client), f"a snapshot of {plan.name}")
 
     def finish(self, *hosts: Host) -> None:
-        """Cut the power, start `hosts`, and check `doctor`, the data and the credentials."""
+        """Check the data, cut the power, start `hosts`, and check `doctor`, the data and the credentials."""
         wait_for_placement(*hosts)
+        self.check_data([host for host in hosts if host.cli.config.nodes][-1])
         # A full sync after the power cut would hide a difference that the procedure has caused.
         _compare_replicas(*hosts)
         self.power_cut()
         self.start(*hosts)
-        self.check(*hosts)
+        # A cache saves nothing in a planned step, so a shard that has moved is empty after a power cut.
+        self.check(*hosts, cache_loss_max=1)
 
     def power_cut(self) -> None:
         """Reboot all hosts at once."""
@@ -158,12 +160,12 @@ class Runbook:
         with ThreadPoolExecutor() as pool:
             list(pool.map(start_host, hosts))
 
-    def check(self, *hosts: Host) -> None:
+    def check(self, *hosts: Host, cache_loss_max: float = EVICTED_SHARE_MAX) -> None:
         """Check `doctor`, the data, the replicas, the credentials, and writes to both ports of every host."""
         with ThreadPoolExecutor() as pool:
             list(pool.map(wait_for_clean_report, [host.cli for host in hosts]))
         hosts = tuple(host for host in hosts if host.cli.config.nodes)
-        self.check_data(hosts[-1])
+        self.check_data(hosts[-1], cache_loss_max)
         _compare_replicas(*hosts)
         for host in hosts:
             self.check_credentials(host)
@@ -172,7 +174,7 @@ class Runbook:
                     assert client.set("probe", "value")
                     client.delete("probe")
 
-    def check_data(self, host: Host) -> None:
+    def check_data(self, host: Host, cache_loss_max: float = EVICTED_SHARE_MAX) -> None:
         """Check that the Redis port has every key, that the cache has nearly all, and every value."""
         for port, keys in self.keys.items():
             missing_count = 0
@@ -182,7 +184,7 @@ class Runbook:
                     for key, value in zip(batch, client.mget(batch), strict=True):
                         assert value in (None, value_of(key)), f"{key} has a wrong value"
                         missing_count += value is None
-            allowed = EVICTED_SHARE_MAX * len(keys) if port == CACHE_PORT else 0
+            allowed = cache_loss_max * len(keys) if port == CACHE_PORT else 0
             assert missing_count <= allowed, f"port {port} has lost {missing_count} of {len(keys)} keys"
 
     def check_credentials(self, host: Host) -> None:
