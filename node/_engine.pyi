@@ -696,6 +696,9 @@ class Engine:
         Raises `EngineError`.
         """
 
+    def set_last_loss(self, loss_unix_ms: int, rollback_unix_ms: int) -> None:
+        """Set the times of the shard's `LastLoss`, which ``server.last_loss()`` returns to scripts."""
+
     def is_next_remote_set_confirmed(self) -> bool:
         """Return whether the ``next`` set of `set_remote_replicas` is empty or has every answered write."""
 

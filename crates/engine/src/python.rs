@@ -463,6 +463,10 @@ impl Engine {
         self.core().set_remote_replicas(replicas).map_err(to_py_err)
     }
 
+    fn set_last_loss(&mut self, loss_unix_ms: i64, rollback_unix_ms: i64) {
+        self.core().set_last_loss(loss_unix_ms, rollback_unix_ms);
+    }
+
     fn is_next_remote_set_confirmed(&mut self) -> bool {
         self.core().is_next_remote_set_confirmed()
     }

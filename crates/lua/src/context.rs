@@ -23,6 +23,8 @@ pub enum YieldReason {
     AclCheck,
     /// The script polls the checkpoint in its only argument. The reply is the checkpoint to poll next, or null.
     Checkpoint,
+    /// The script requests the times of the shard's last data loss. The reply is an array of two integers.
+    LastLoss,
     /// The script has used up its time slice.
     SliceExpired,
     /// The script has finished.

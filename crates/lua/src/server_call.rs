@@ -41,6 +41,14 @@ pub(crate) fn checkpoint(stack: &mut Stack<'_>) -> NativeResult {
     if yield_request(stack, YieldReason::Checkpoint)? { Ok(1) } else { Err(RaisedError::Value) }
 }
 
+/// `server.last_loss()`: returns the Unix times in milliseconds of the shard's last data loss and last rollback.
+pub(crate) fn last_loss(stack: &mut Stack<'_>) -> NativeResult {
+    // A request has at least one argument.
+    stack.set_len(0);
+    stack.push_bytes(b"");
+    if yield_request(stack, YieldReason::LastLoss)? { Ok(1) } else { Err(RaisedError::Value) }
+}
+
 /// Suspends the script so that the host handles the command given by the Lua arguments, then pushes the
 /// reply. Returns false for an error reply.
 fn yield_request(stack: &mut Stack<'_>, step: YieldReason) -> Result<bool, RaisedError> {

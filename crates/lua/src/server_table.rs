@@ -7,7 +7,7 @@ use pycluster_system::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Vers
 
 use super::error::push_error_table;
 use super::function::{NativeFunction, NativeResult};
-use super::server_call::{acl_check_cmd, call, checkpoint, pcall};
+use super::server_call::{acl_check_cmd, call, checkpoint, last_loss, pcall};
 use super::stack::{GLOBALS_INDEX, LuaType, Stack};
 
 /// The API available to both EVAL scripts and library functions.
@@ -23,6 +23,7 @@ const FUNCTIONS: &[(&str, NativeFunction)] = &[
     ("acl_check_cmd", acl_check_cmd),
     ("await_replica", await_replica),
     ("checkpoint", checkpoint),
+    ("last_loss", last_loss),
 ];
 
 /// The API available only to EVAL scripts.

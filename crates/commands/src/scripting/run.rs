@@ -172,6 +172,7 @@ fn run_time_slice(call: &mut Call<'_>, mut running: RunningScript) -> CommandRes
             YieldReason::Call => script_calls::run_called_command(call, &mut nested, &mut running),
             YieldReason::AclCheck => script_calls::check_acl(call, &mut running),
             YieldReason::Checkpoint => script_calls::poll_checkpoint(call, &mut running),
+            YieldReason::LastLoss => script_calls::report_last_loss(call, &mut running),
             YieldReason::SliceExpired => {}
         }
         if running.control_request != ControlRequestState::None {

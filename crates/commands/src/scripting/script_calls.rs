@@ -104,6 +104,14 @@ pub(crate) fn poll_checkpoint(call: &mut Call<'_>, running: &mut RunningScript) 
     }
 }
 
+/// Handles `server.last_loss()`.
+pub(crate) fn report_last_loss(call: &Call<'_>, running: &mut RunningScript) {
+    let (_, mut reply) = running.machine.request_and_reply_buffers();
+    reply.array(2);
+    reply.integer(call.server.replication.loss_unix_ms);
+    reply.integer(call.server.replication.rollback_unix_ms);
+}
+
 /// Handles a called command that has started to wait. A script can wait for a control request to Python, but
 /// not for anything slower.
 #[cold]

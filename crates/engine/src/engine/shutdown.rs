@@ -92,12 +92,18 @@ impl Engine {
             }
             let replication = &mut server.replication;
             replication.next_remote_since_offset = server.stream.log.end();
-            replication.acknowledgement_wanted |= replicas.confirms_all_writes && !replicas.next.is_empty();
+            replication.acknowledgement_wanted |= !replicas.next.is_empty();
             replication.remote = replicas;
             replication.acks_changed = true;
             self.reactor.waker().wake();
         }
         Ok(())
+    }
+
+    /// Sets the times that `server.last_loss()` returns to scripts.
+    pub fn set_last_loss(&mut self, loss_unix_ms: i64, rollback_unix_ms: i64) {
+        let replication = &mut self.core.server.replication;
+        (replication.loss_unix_ms, replication.rollback_unix_ms) = (loss_unix_ms, rollback_unix_ms);
     }
 
     /// Returns whether the `next` set of [`Engine::set_remote_replicas`] has every answered write.

@@ -70,6 +70,10 @@ pub struct Replication {
     pub remote: RemoteReplicas,
     /// The stream offset since which replies wait for `remote.next`.
     pub next_remote_since_offset: u64,
+    /// When the shard may last have lost confirmed writes, according to the cluster map; 0 for never.
+    pub loss_unix_ms: i64,
+    /// When the shard may last have lost writes that a checkpoint had covered; 0 for never.
+    pub rollback_unix_ms: i64,
     /// The stream offset at which `copies` was set. Earlier primaries may have confirmed everything up to it.
     pub in_sync_since_offset: u64,
     /// Clients blocked in WAIT or WAITAOF.
@@ -122,6 +126,8 @@ impl Replication {
             in_sync: InSyncReplicas::default(),
             remote: RemoteReplicas::default(),
             next_remote_since_offset: 0,
+            loss_unix_ms: 0,
+            rollback_unix_ms: 0,
             in_sync_since_offset: 0,
             waits: ReplicaWaits::default(),
             no_replicas_since_us: 0,

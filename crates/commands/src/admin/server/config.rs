@@ -15,6 +15,13 @@ use crate::call::{Call, CommandResult};
 use crate::shared::help;
 
 const COMPRESSION_SETTING: &str = "value-compression";
+const CONSISTENCY_SETTING: &str = "consistency";
+
+/// Returns whether the client's writes are in replicated mode, which the cluster map sets instead of `consistency`.
+/// The cluster's own processes manage the setting itself.
+fn is_in_replicated_mode(call: &Call<'_>) -> bool {
+    call.server.replication.remote.confirms_all_writes && !call.session.flags.contains(SessionFlags::INTERNAL)
+}
 
 /// CONFIG GET pattern [pattern ...]
 fn get(call: &mut Call<'_>) -> CommandResult {
@@ -37,6 +44,12 @@ fn get(call: &mut Call<'_>) -> CommandResult {
     if let Some((_, value)) = found.get_mut("maxclients") {
         *value = call.server.announced_maxclients(Some(call.session)).to_string().into();
     }
+    if let Some((_, value)) = found.get_mut(CONSISTENCY_SETTING)
+        && value == b"eventual"
+        && is_in_replicated_mode(call)
+    {
+        *value = b"replicated".into();
+    }
     call.reply.map(found.len());
     for (name, value) in found.values() {
         call.reply.bulk(name);
@@ -55,6 +68,13 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     let is_forced = last.is_multiple_of(2);
     if is_forced && !(sets_compression && call.is_keyword(last, "FORCE")) {
         return Err(CommandError::SYNTAX);
+    }
+    if is_in_replicated_mode(call)
+        && pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(CONSISTENCY_SETTING.as_bytes()))
+    {
+        let reason = "this port is in replicated mode; run `pycluster up --consistency VALUE` on each host";
+        let error = ConfigError::Invalid { name: CONSISTENCY_SETTING, reason: reason.into() };
+        return Err(to_command_error(error));
     }
     if sets_compression {
         check_decompression(call, &pairs, is_forced).map_err(to_command_error)?;
