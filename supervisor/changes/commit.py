@@ -33,6 +33,7 @@ from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 from pycluster.supervisor.monitoring.connections.supervisor_wait import wait_until_up
+from pycluster.supervisor.monitoring.convergence import wait_for_port_replicas
 from pycluster.supervisor.monitoring.report.connection_help import connection_instructions
 from pycluster.supervisor.wording import join_truncated, pluralize
 
@@ -58,6 +59,10 @@ def commit(directory: ClusterDirectory, plan: Plan) -> None:
             ChangePlacement(replicas=placement.replicas if placement.is_auto else None)
         )
         print_notes(describe_placement_change(plan))
+    if plan.seen.has_other_hosts:
+        print_notes(
+            wait_for_port_replicas(directory, {*plan.config.plain_ports} - {*plan.before.plain_ports})
+        )
 
 
 def check_can_commit(directory: ClusterDirectory, plan: Plan) -> None:

@@ -11,6 +11,7 @@ import click
 import trio
 
 from pycluster.cluster.consensus.leases import LEASE_DURATION_MS
+from pycluster.cluster.map.cluster_map import ClusterMap
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
 from pycluster.cluster.shard_mode import required_replicas
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role
@@ -19,6 +20,7 @@ from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.polling import poll
 from pycluster.shared_state.lease_page import read_page
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S, query_nodes
 from pycluster.supervisor.monitoring.connections.bus_watchdog import (
@@ -35,6 +37,7 @@ log = logging.getLogger(__name__)
 
 FIRST_SYNC_TIMEOUT_S = 10.0
 """A longer sync continues in the background."""
+PORT_REPLICA_TIMEOUT_S = 30.0
 VIEW_TIMEOUT_S = 5.0
 LEASE_TIMEOUT_S = 3.0
 POLL_INTERVAL_S = 0.02
@@ -62,6 +65,31 @@ async def wait_for_first_sync(
                 return
             await trio.sleep(POLL_INTERVAL_S + POLL_INTERVAL_PER_NODE_S * len(records))
     log.warning("not yet in sync after %.0f s: %s", FIRST_SYNC_TIMEOUT_S, join_truncated(names))
+
+
+def wait_for_port_replicas(directory: ClusterDirectory, ports: Collection[int]) -> list[str]:
+    """Wait until automatic placement has given new ports an in-sync replica on another host. Blocks.
+
+    Returns a warning for each port that still has none.
+    """
+    for _ in poll(PORT_REPLICA_TIMEOUT_S):
+        if not (ports := ports and _unreplicated_ports(load_cluster_map(directory), ports)):
+            break
+    return [
+        f"port {port} has no in-sync replica on another host yet, so the loss of this host would lose its "
+        "data; check with `status`"
+        for port in ports
+    ]
+
+
+def _unreplicated_ports(cluster_map: ClusterMap, ports: Collection[int]) -> list[int]:
+    """Return the `ports` that still lack the replica on another host that automatic placement can add."""
+    hosts = {each.host_id for each in cluster_map.members}
+    usable = hosts - cluster_map.fenced_hosts - cluster_map.draining_hosts
+    if not (cluster_map.placement.is_auto and cluster_map.placement.replicas) or len(usable) < 2:
+        return []
+    shards = (each for each in cluster_map.shards if each.plain_port in ports)
+    return [each.plain_port for each in shards if not cluster_map.remote_in_sync(each)]
 
 
 def syncing_replicas(
