@@ -119,17 +119,19 @@ def cli(*, path: Path, port: int | None, url: str | None, raw: bool | None, comm
             session = Session(client, None if node is None else Address(*node), broadcasts=port is None)
             _run_commands(session, command, is_raw=is_raw)
     except DisconnectedError as exc:
-        raise SupervisorError(_client_limit_error(*endpoint[0][0]) or str(exc)) from exc
+        raise SupervisorError(_refusal(*endpoint[0][0]) or str(exc)) from exc
     except (TransferError, ClusterError) as exc:
         raise SupervisorError(str(exc)) from exc
 
 
-def _client_limit_error(host: str, port: int) -> str:
-    """Return the refusal of a full server, which the client's pipelined handshake loses; or empty."""
+def _refusal(host: str, port: int) -> str:
+    """Return the refusal of a full or unavailable port, which the pipelined handshake loses; or empty."""
     try:
         [reply] = execute(Target(host, port), [("PING",)])
     except OSError:
         return ""  # the caller reports the original error
+    if str(reply).startswith("CLUSTERDOWN"):
+        return f"{host}:{port}: {reply}; run `pycluster status`"
     is_full = "max number of clients" in str(reply)
     return (
         f"{host}:{port}: max number of clients reached; close connections or raise maxclients"
