@@ -12,6 +12,7 @@ from typing import Any, Self
 import attrs
 from attrs.validators import and_, ge, instance_of, le, lt
 
+from pycluster.cluster.last_loss import NO_LOSS, LastLoss
 from pycluster.cluster.shard_mode import Consistency
 from pycluster.cluster.slots import SLOT_COUNT, SlotRange, are_normalized, first_overlap
 from pycluster.cluster.wire import LATER, wire_names
@@ -160,6 +161,7 @@ class NodeRecord:
         remote_in_sync: For a primary, the run ids of its in-sync replicas on other hosts. Unlike
             `is_in_sync`, they come from the cluster map alone, so missing gossip cannot hide a replica.
         consistency: The mode of the node's shard; None if it is that of the primary's host.
+        last_loss: For a primary, when its shard may have lost writes.
     """
 
     node_id: NodeId = attrs.field(validator=is_hex_id)
@@ -189,6 +191,7 @@ class NodeRecord:
     maxmemory_bytes: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     remote_in_sync: tuple[str, ...] = attrs.field(default=(), metadata={LATER: True})
     consistency: Consistency | None = attrs.field(default=None, metadata={LATER: True})
+    last_loss: LastLoss = attrs.field(default=NO_LOSS, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if not are_normalized(self.slots):

@@ -33,6 +33,7 @@ from pycluster.supervisor.diagnostics.hosts import describe_hosts, is_removed
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.outage import REMOVAL, Outage, find_outage
 from pycluster.supervisor.diagnostics.versions import known_versions, mixed_version_notes
+from pycluster.supervisor.diagnostics.write_safety import describe_recovered_changes, describe_replicated_mode
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.duties import ended_duties
@@ -118,6 +119,7 @@ def status(*, path: Path, as_json: bool) -> None:
         up = format_command("up", path)
         notes = [
             *(line for each in databases for line in each.lines()),
+            *(_describe_write_safety(host) if report.state != "down" else ()),
             *ack_replicas_warnings(config, min_replica_count(directory, config)),
             *exposure_warnings(directory, config),
             *(placement.lines() if placement else ()),
@@ -129,6 +131,13 @@ def status(*, path: Path, as_json: bool) -> None:
             status_text(report, up=up, width=terminal_width(), findings=findings, notes=notes, tls=has_tls)
         )
     sys.exit(0 if report.state == "ok" else 1)
+
+
+def _describe_write_safety(host: HostState) -> list[str]:
+    if not host.saved:
+        return []
+    cluster_map = host.saved.committed_map
+    return [*describe_replicated_mode(cluster_map), *describe_recovered_changes(host, cluster_map)]
 
 
 def _find_outage(host: HostState, report: ClusterReport) -> Outage | None:

@@ -6,7 +6,7 @@ import re
 from types import SimpleNamespace
 from typing import Any, Final, Literal, Protocol
 
-from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, script_request
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, LOCK_DELAY_LUA, script_request
 from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import LockError, LockLostError
 from pycluster.client.forks import fork_generation
@@ -53,9 +53,10 @@ local function protect(marker, ttl)
 end
 """
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
-_ACQUIRE_SCRIPT: Final = f"""{_PROTECT_LUA}
+_ACQUIRE_SCRIPT: Final = f"""{_PROTECT_LUA}{LOCK_DELAY_LUA}
 local holder = redis.call('GET', KEYS[1])
 if holder and holder ~= ARGV[1] then return 0 end
+if not holder and lock_delay(ARGV[2]) > 0 then return 0 end
 {AWAIT_REPLICA_LUA}
 if holder then return 1 end
 local ttl = ARGV[2] == '0' and {{}} or {{'PX', ARGV[2]}}

@@ -77,6 +77,8 @@ class CircuitBreaker:
         self._is_partial_outage = False  # true once a probe has shown that other nodes respond
         self._next_refusal_log_ms = 0
         self._failed_probes = 0
+        self._failure_spans: dict[Address | None, tuple[int, int]] = {}
+        """The times of the first and the latest failure of each outage."""
 
     @property
     def budget(self) -> RetryBudget:
@@ -128,6 +130,25 @@ class CircuitBreaker:
             max(COOLDOWN_FACTOR * (now_ms - probe.started_ms), COOLDOWN_MS_MIN), COOLDOWN_MS_MAX
         )
         self._next_probe_ms[probe.node] = now_ms + cooldown_ms
+        self._record_failure_time(probe.node)
+
+    def record_reply(self, key: Argument) -> None:
+        """Clear the outage of the key's node, which has replied to a request that skipped :meth:`check`."""
+        if self.is_open:
+            for node in (None, self._node_of(key)):
+                self.record_probe(Probe(node, self._monotonic_ms()), succeeded=True)
+
+    def may_await_replica(self, key: Argument) -> bool:
+        """Return whether the key's node, if it is silent, may only be waiting for a replica on another host.
+
+        That is ruled out once its failures have spanned the client's timeout.
+        """
+        shard = self._router.slots.shards[key_slot(encode(key))]
+        if shard is None or all(replica.host == shard.primary.host for replica in shard.replicas):
+            return False
+        outages = (node for node in (None, shard.primary) if node in self._next_probe_ms)
+        spans = (self._failure_spans.get(node, (0, 0)) for node in outages)
+        return all(last_ms - first_ms < self._router.options.timeout_ms for first_ms, last_ms in spans)
 
     def trip(self, key: Argument, slot: int | None = None, *, is_partial: bool = False) -> bool:
         """Record an outage of ``slot``, or else of the key's slot. Returns True if it was not yet known.
@@ -136,11 +157,13 @@ class CircuitBreaker:
         """
         node = self._node_of(key) if slot is None else self._router.address_for_slot(slot, Access.WRITE)
         if node in self._next_probe_ms:
+            self._record_failure_time(node)
             return False
         is_second_outage = bool(self._next_probe_ms.keys() - {node}) and not self._is_partial_outage
         if not is_partial and (self._router.refresh.is_failing or is_second_outage):
             node = None  # assume a cluster-wide outage; the next probe will verify it
         is_new_outage = node not in self._next_probe_ms
+        self._record_failure_time(node)
         self._next_probe_ms.setdefault(node, self._monotonic_ms() + COOLDOWN_MS_MIN)
         return is_new_outage
 
@@ -156,6 +179,12 @@ class CircuitBreaker:
             return False
         self._next_refusal_log_ms = now_ms + REFUSAL_LOG_INTERVAL_MS
         return True
+
+    def _record_failure_time(self, node: Address | None) -> None:
+        now_ms = self._monotonic_ms()
+        spans = {each: span for each, span in self._failure_spans.items() if each in self._next_probe_ms}
+        # Replace the dict, because another thread may be iterating over the old one.
+        self._failure_spans = spans | {node: (spans.get(node, (now_ms,))[0], now_ms)}
 
     def _node_of(self, key: Argument) -> Address | None:
         return self._router.address_for_slot(key_slot(encode(key)), Access.WRITE)

@@ -2,7 +2,8 @@
 
 In eventual mode, a replica joins the set when it is up to date. It is removed after it has lagged for a
 while, but only if the primary was healthy throughout: a hung primary also loses its replication links, and
-that is exactly when the replicas are needed.
+that is exactly when the replicas are needed. Locks wait for the members on other hosts, so these change
+through `set_handshake`.
 
 In acknowledged mode, a replica is removed only once enough of the other replicas have every acknowledged
 write. The primary reports when that is the case, and until then requires acknowledgements from both the old
@@ -22,7 +23,7 @@ from collections.abc import Collection, Mapping
 import attrs
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.controller.set_handshake import next_handshake_step, proposal_of
+from pycluster.cluster.controller.set_handshake import next_handshake_step
 from pycluster.cluster.map.changes import ChangeInSyncSet, PromotePrimary
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, Incarnation, MemberRecord, ShardRecord
 from pycluster.cluster.messages.incarnations import NodeDirective
@@ -100,10 +101,9 @@ class InSyncSetTracker:
                 # A member in a lost zone would keep the replicas in the primary's zone out of the set.
                 and not (cluster_map.has_zones and incarnations.is_host_down(hosts[incarnation.node_id]))
             }
-        # In eventual mode only locks wait for the members. The proposal changes nothing for the primary,
-        # whose reply proves that it has outlived them.
-        liveness_probe = proposal_of(shard, shard.in_sync_set, cluster_map)
-        if shard.is_replicated or (not ack_replicas and primary_state.proposal == liveness_probe):
+        # A primary of release 0.9.0 reports no mode, and ignores proposals.
+        uses_handshake = shard.is_replicated or (not ack_replicas and primary_state.mode is not None)
+        if uses_handshake:
             retained -= dropped
         eligible = up_to_date | retained
         # After a change of primary, a replica in the same zone may reconnect first. Wait for the other zones
@@ -118,11 +118,9 @@ class InSyncSetTracker:
             )
             eligible = _limit_primary_zone(cluster_map, shard.primary_id, preferred, ack_replicas)
         desired = tuple(sorted(_prefer_remote_replicas(eligible, hosts, shard, ack_replicas)))
-        if shard.is_replicated:
+        if uses_handshake:
             return next_handshake_step(shard, desired, cluster_map, primary_state)
         if desired == shard.in_sync_set:
-            if not ack_replicas and retained & dropped:
-                return NodeDirective(incarnation=primary_report.incarnation, proposal=liveness_probe)
             return None
         change = ChangeInSyncSet(
             shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=desired

@@ -5,7 +5,8 @@ within one host has no replica to wait for, and keeps eventual mode's faster fai
 """
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.map.changes import ChangeShardMode
+from pycluster.cluster.last_loss import NO_LOSS
+from pycluster.cluster.map.changes import ChangeShardMode, ForgetLoss
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode
@@ -13,7 +14,7 @@ from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode
 
 def mode_change(
     shard: ShardRecord, cluster_map: ClusterMap, incarnations: IncarnationTable, host_rules: FailoverRules
-) -> ChangeShardMode | None:
+) -> ChangeShardMode | ForgetLoss | None:
     """Return the change that records a shard's mode, or None if the map is up to date.
 
     `host_rules` are the rules of the primary's host.
@@ -21,6 +22,8 @@ def mode_change(
     report = None if shard.primary is None else incarnations.live_report(shard.primary)
     if report is None or report.data is None:
         return None
+    if shard.last_loss != NO_LOSS and has_outdated_host(cluster_map, incarnations):
+        return ForgetLoss(shard_id=shard.shard_id, entry_version=shard.entry_version)
     mode = _overrides(report.data.mode or HOST_MODE, shard, cluster_map, host_rules)
     if mode == shard.mode == HOST_MODE:
         return None
@@ -33,6 +36,11 @@ def mode_change(
     if mode == shard.mode:
         return None
     return ChangeShardMode(shard_id=shard.shard_id, entry_version=shard.entry_version, mode=mode)
+
+
+def has_outdated_host(cluster_map: ClusterMap, incarnations: IncarnationTable) -> bool:
+    """Whether a host is known to run a release that supports neither `mode` nor `last_loss` of a shard."""
+    return any(incarnations.knows_shard_modes(host.host_id) is False for host in cluster_map.hosts)
 
 
 def _overrides(

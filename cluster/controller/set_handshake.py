@@ -1,6 +1,7 @@
 """The handshake with the primary that precedes a change of the in-sync replicas on other hosts.
 
-In replicated mode, one of these replicas has each answered write. A change must preserve that:
+One of these replicas has each granted lock, and in replicated mode each answered write. A change must
+preserve that:
 
 1. The coordinator proposes the new set to the primary.
 2. The primary waits for both sets from then on, and reports when the new one has every answered write.
@@ -24,7 +25,7 @@ def next_handshake_step(
     cluster_map: ClusterMap,
     primary_state: ReplicationState,
 ) -> ChangeInSyncSet | PromotePrimary | NodeDirective | None:
-    """Return the next step towards the in-sync set `desired` in replicated mode, or None if there is none."""
+    """Return the next step towards the in-sync set `desired`, or None if there is none."""
     assert shard.primary is not None, "the primary has reported"
     current, wanted = (proposal_of(shard, each, cluster_map) for each in (shard.in_sync_set, desired))
     change = ChangeInSyncSet(shard_id=shard.shard_id, entry_version=shard.entry_version, in_sync_set=desired)

@@ -6,6 +6,7 @@ import attrs
 
 from pycluster.cluster.controller.node_health import LocalNodeState
 from pycluster.cluster.controller.standbys import is_zone_standby
+from pycluster.cluster.last_loss import NO_LOSS
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId, HostRecord, MemberRecord
 from pycluster.cluster.messages.local import ShardWait
 from pycluster.cluster.messages.peers import NodeGossip
@@ -150,6 +151,7 @@ def _build_node_record(
         maxmemory_bytes=member.maxmemory_bytes,
         remote_in_sync=tuple(each.run_id for each in cluster_map.remote_in_sync(shard)) if is_primary else (),
         consistency=shard.mode.consistency,
+        last_loss=shard.last_loss if is_primary else NO_LOSS,
         is_in_sync=any(
             (incarnation.node_id, incarnation.run_id) == (member.node_id, node_state.run_id)
             for incarnation in shard.in_sync_set

@@ -13,7 +13,7 @@ from pycluster.cluster.history.record import (
     failover_record,
     logged_records,
 )
-from pycluster.cluster.map.changes import Change, PromotePrimary
+from pycluster.cluster.map.changes import Change, PromotePrimary, RecordLoss
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.map.failover_log import NO_FAILOVER_LOG, LogEntry
 from pycluster.cluster.map.primary_change import PrimaryChange
@@ -29,7 +29,7 @@ class CommittedFailover:
 
 @attrs.frozen(kw_only=True)
 class RecordedPromotion:
-    """Promote a primary, and append its record to the failover log."""
+    """Promote a primary, record its loss in the shard, and append its record to the failover log."""
 
     promotion: PromotePrimary
     change: PrimaryChange
@@ -38,6 +38,8 @@ class RecordedPromotion:
 
     def apply(self, draft: ClusterMap) -> ClusterMap:
         draft = self.promotion.apply(draft)
+        loss = self.change.loss.at(self.observed.unix_ms)
+        draft = RecordLoss(shard_id=self.change.shard_id, loss=loss).apply(draft)
         record = failover_record(self.change, draft, self.observed)
         entry = LogEntry(
             version=draft.version, coordinator_id=self.coordinator_id, data=encode_record(record)

@@ -14,6 +14,7 @@ import attrs
 import cbor2
 from attrs.validators import and_, instance_of, max_len, optional
 
+from pycluster.cluster.last_loss import NO_LOSS, LastLoss
 from pycluster.cluster.map.cluster_settings import NO_SETTINGS, ClusterSettings
 from pycluster.cluster.map.failover_log import NO_FAILOVER_LOG, FailoverLog
 from pycluster.cluster.map.placement import MANUAL_PLACEMENT, Placement
@@ -128,6 +129,7 @@ class ShardRecord(_Record):
             them.
         open_slots: Slots that a tool is migrating key by key, in ascending order.
         mode: The durability settings in which the shard differs from its primary's host.
+        last_loss: When the shard, or a shard that it has taken slots from, may have lost writes.
 
     The primary of a shard that serves slots deletes any key outside its slots and imports. A migration source
     therefore keeps its keys until the map assigns their slots to another shard.
@@ -145,6 +147,7 @@ class ShardRecord(_Record):
     imports: tuple[SlotImport, ...] = attrs.field(default=(), metadata={LATER: True})
     open_slots: tuple[OpenSlot, ...] = attrs.field(default=(), metadata={LATER: True})
     mode: ShardMode = attrs.field(default=HOST_MODE, metadata={LATER: True})
+    last_loss: LastLoss = attrs.field(default=NO_LOSS, metadata={LATER: True})
 
     def __attrs_post_init__(self) -> None:
         if self.plain_port and (self.slots or self.imports or self.open_slots):

@@ -8,7 +8,7 @@ from itertools import count
 
 import attrs
 
-from pycluster.cluster.map.changes import ChangeRejectedError, with_shard
+from pycluster.cluster.map.changes import ChangeRejectedError, RecordLoss, with_shard
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.slots import SlotRange, from_bitset, lowest_slot, normalize_ranges, to_bitset
 from pycluster.cluster.view import OpenSlot, ShardId, SlotImport
@@ -97,6 +97,7 @@ class CompleteImport:
         draft = with_shard(
             draft, _with_slots(source, to_bitset(source.slots) & ~to_bitset(moved.slots), draft)
         )
+        draft = RecordLoss(shard_id=self.shard_id, loss=source.last_loss).apply(draft)
         target = draft.shards_by_id[self.shard_id]
         return with_shard(draft, _with_slots(target, to_bitset((*target.slots, *moved.slots)), draft))
 
@@ -120,6 +121,7 @@ class AssignSlots:
                 raise ChangeRejectedError(f"Slot {lowest_slot(busy)} is already busy")
             if taken:
                 draft = with_shard(draft, _with_slots(shard, to_bitset(shard.slots) & ~taken, draft))
+                draft = RecordLoss(shard_id=self.shard_id, loss=shard.last_loss).apply(draft)
         target = draft.shards_by_id[self.shard_id]
         return with_shard(draft, _with_slots(target, to_bitset(target.slots) | wanted, draft))
 

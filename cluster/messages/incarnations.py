@@ -130,6 +130,7 @@ class ReplicationState:
         is_stopping: It is shutting down, and has handed over its primary role if it had one.
         has_damaged_files: It could not load a data file, and no primary has replaced its data yet.
         is_from_shutdown: Its data is the snapshot of a cache's clean stop, and it has not rejoined its shard.
+        last_stop: The position that its node saved at the last full stop, until it has rejoined its shard.
         is_live_cache: It has a cache's default persistence, and has been a primary or a synced replica.
         delays: Its disk and CPU delays. Its bus adds those that only the bus can measure.
     """
@@ -170,6 +171,7 @@ class ReplicationState:
     proposal: SetProposal | None = attrs.field(default=None, metadata={LATER: True})
     is_proposal_confirmed: bool = attrs.field(default=False, metadata={LATER: True})
     is_stopping: bool = attrs.field(default=False, metadata={LATER: True})
+    last_stop: FinalPosition | None = attrs.field(default=None, metadata={LATER: True})
 
     @property
     def position(self) -> ReplicationPosition:

@@ -6,7 +6,7 @@ Each request has an id that its replies echo, so a connection can have several r
 import attrs
 from attrs.validators import instance_of
 
-from pycluster.cluster.map.changes import Change
+from pycluster.cluster.map.changes import Change, RecordLoss
 from pycluster.cluster.map.rebalancing import Transfer
 from pycluster.cluster.map.shard_changes import DissolveShard
 from pycluster.cluster.map.slot_changes import AssignSlots, CloseSlots, OpenSlots, UnassignSlots
@@ -36,7 +36,7 @@ class RequestDone:
 @attrs.frozen(kw_only=True)
 class ChangeSlots:
     """Requests that slots be unassigned, assigned, closed and opened, in that order and in one map
-    version.
+    version. `losses` name the shards that take over lost slots or a lost port.
     """
 
     wire_name = "ChangeSlots"
@@ -46,11 +46,12 @@ class ChangeSlots:
     assign: tuple[AssignSlots, ...] = ()
     close: tuple[CloseSlots, ...] = ()
     open: tuple[OpenSlots, ...] = ()
+    losses: tuple[RecordLoss, ...] = attrs.field(default=(), metadata={LATER: True})
 
     @property
     def changes(self) -> tuple[Change, ...]:
         """The requested cluster map changes."""
-        return (*self.unassign, *self.assign, *self.close, *self.open)
+        return (*self.unassign, *self.assign, *self.close, *self.open, *self.losses)
 
 
 @message_class

@@ -59,6 +59,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.sockets.shared_sockets import offer_socket_path, offer_sockets
+from pycluster.shared_state.final_positions import load_final_position
 from pycluster.shared_state.view_file import saved_shard_id
 
 log = logging.getLogger(__name__)
@@ -133,6 +134,7 @@ async def serve_member(
     shard_state = ShardState(
         engine, replication, turns, origin, written_ms, drain_clients=plain_port.drain, export=export
     )
+    shard_state.last_stop = load_final_position(spec.bus_socket.parent, spec.node_id, is_full_stop=True)
     if export is not None:
         export.on_change = shard_state.report_state_change
     replication.stand_by()

@@ -15,6 +15,7 @@ import trio
 from pycluster.cluster.map.cluster_map import RunId
 from pycluster.cluster.messages.incarnations import (
     ExportDirective,
+    FinalPosition,
     NodeDirective,
     ReplicationState,
     SetProposal,
@@ -109,6 +110,8 @@ class ShardState:
         """Whether a file could not be loaded, and no primary has replaced its data yet."""
         self.is_from_shutdown = False
         """Whether the data is from a cache's clean stop, and the node has not rejoined its shard yet."""
+        self.last_stop: FinalPosition | None = None
+        """The position that the node saved at the last full stop, until it has rejoined its shard."""
         self.discard_requested = trio.Event()
         """Set when the coordinator has found that the loaded data is a leftover."""
         self.backfills = BackfillMonitor(engine)
@@ -200,6 +203,7 @@ class ShardState:
             has_persistence=is_persistent,
             is_live_cache=self._is_live_cache,
             is_from_shutdown=self.is_from_shutdown,
+            last_stop=self.last_stop,
             files_settings_version=self.files_settings_version,
             obsolete_version=self.obsolete_cutoff[0],
             obsolete_offset=self.obsolete_cutoff[1],
@@ -228,7 +232,7 @@ class ShardState:
         if is_linked or self._is_primary:
             self.files_settings_version, self.obsolete_cutoff = None, (0, 0)
             self.has_damaged_files = self.is_from_shutdown = False
-            self._has_rejoined = True
+            self._has_rejoined, self.last_stop = True, None
         if is_linked and not self._is_linked:
             self._has_synced = True
             self._origin.record_complete_copy()
@@ -286,7 +290,8 @@ class ShardState:
         self._notify_changed()
 
     def apply_record(self, record: NodeRecord, *, is_primary: bool) -> None:
-        """Apply the shard's mode and its in-sync replicas on other hosts from this node's record."""
+        """Apply the shard's mode, last loss and in-sync replicas on other hosts from this node's record."""
+        self._engine.set_last_loss(record.last_loss.unix_ms, record.last_loss.rollback_unix_ms)
         self._remote_set.apply_record(record, is_primary=is_primary)
 
     def handle_role(self, shard_id: ShardId, *, is_primary: bool) -> None:

@@ -75,8 +75,13 @@ class FollowerReport:
 
 
 def report_holders(config: ClusterConfig, cluster_map: ClusterMap) -> list[NodeState[Any]]:
-    """Return the primary that owns the hash in each keyspace: the sharded one and those of single ports."""
-    slot = key_slot(REPORTS_KEY.encode())
+    """Return the `key_holders` of the hash."""
+    return key_holders(config, cluster_map, REPORTS_KEY)
+
+
+def key_holders(config: ClusterConfig, cluster_map: ClusterMap, key: str) -> list[NodeState[Any]]:
+    """Return the primary that owns `key` in each keyspace: the sharded one and those of single ports."""
+    slot = key_slot(key.encode())
     return [
         locate_node(config, cluster_map.addressed_member(shard.primary_id), shard.plain_port)
         for shard in cluster_map.shards

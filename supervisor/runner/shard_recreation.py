@@ -1,13 +1,17 @@
 """Recreates lost slots and ports without data, for `recover`. Each step is safe to repeat."""
 
 import logging
+from collections.abc import Collection
 from functools import partial
 
 import trio
 
+from pycluster.cluster.last_loss import LastLoss
+from pycluster.cluster.map.changes import RecordLoss
 from pycluster.cluster.map.lost_hosts import slot_recipients, spread_slots
 from pycluster.cluster.messages.requests import ChangeSlots
 from pycluster.cluster.placement.messages import ChangePlacement
+from pycluster.runtime import clock
 from pycluster.supervisor.changes.new_nodes import plan_missing_shards
 from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.monitoring.connections.placement_requests import commit_request
@@ -24,19 +28,25 @@ async def recreate_shards(tree: ProcessTree, membership: Membership, restore_com
     """
     log.warning("recreating lost data as empty; to fill it, run `%s`", restore_command)
     # The slots come first, so that they are served even if this host has no memory for more nodes.
-    await _assign_slots(tree)
+    await _take_over(tree)
     config, cluster_map = tree.config, await tree.load_map()
     if plans := await trio.to_thread.run_sync(plan_missing_shards, config, cluster_map):
-        await membership.add_and_sync(plans, on_joined=partial(_assign_slots, tree))
+        ports = {plan.plain_port for plan in plans if plan.plain_port}
+        await membership.add_and_sync(plans, on_joined=partial(_take_over, tree, ports))
 
 
-async def _assign_slots(tree: ProcessTree) -> None:
+async def _take_over(tree: ProcessTree, ports: Collection[int] = ()) -> None:
+    """Assign the lost slots, and record the loss in their new shards and in those of the lost `ports`."""
     cluster_map = await tree.load_map()
     slots = KeyspaceGaps.find(tree.config, cluster_map.shards).slots
-    if not (changes := spread_slots(slots, slot_recipients(cluster_map))):
+    changes = spread_slots(slots, slot_recipients(cluster_map))
+    shards = (*changes, *(shard for shard in cluster_map.shards if shard.plain_port in ports))
+    if not shards:
         return
-    await commit_request(tree.directory, ChangeSlots(request_id=0, assign=changes))
-    if cluster_map.placement.is_auto:
+    loss = LastLoss(unix_ms=clock.unix_ms())
+    losses = tuple(RecordLoss(shard_id=each.shard_id, loss=loss) for each in shards)
+    await commit_request(tree.directory, ChangeSlots(request_id=0, assign=changes, losses=losses))
+    if changes and cluster_map.placement.is_auto:
         # A change of slots alone starts no plan.
         request = ChangePlacement(replicas=cluster_map.placement.replicas)
         await commit_request(tree.directory, request)

@@ -81,6 +81,26 @@ def test_partition_loses_no_answered_job(lan: Lan, pair: tuple[Host, Host]) -> N
 
 
 @pytest.mark.extended
+def test_clients_see_the_mode_and_cannot_set_it(pair: tuple[Host, Host]) -> None:
+    first, second = pair
+    with first.client(REDIS_PORT, is_admin=True) as client:
+        assert client.config_get("consistency") == {"consistency": "replicated"}
+        with pytest.raises(redis.ResponseError, match="in replicated mode; run `pycluster up --consistency"):
+            client.config_set("consistency", "eventual")
+    assert f"port {REDIS_PORT}: replicated mode" in second.cli.succeed("status")
+
+
+@pytest.mark.extended
+def test_up_returns_once_a_new_port_has_a_replica_on_another_host(hosts: tuple[Host, ...]) -> None:
+    first, second, _ = hosts
+    first.up("--nodes", "1", "--placement", "auto", "--replicas", "1")
+    second.join(first)
+    first.cli.succeed("up", "--redis-port", str(REDIS_PORT))
+    assert shard_of(first).is_replicated
+    assert first.cluster_map.remote_in_sync(shard_of(first))
+
+
+@pytest.mark.extended
 def test_silent_replica_delays_writes_but_no_read(pair: tuple[Host, Host]) -> None:
     first, second = pair
     [replica] = [index for index, plan in enumerate(second.cli.config.nodes) if plan.plain_port]

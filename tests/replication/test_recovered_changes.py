@@ -48,7 +48,7 @@ def test_changes_from_a_snapshot_after_a_crash_are_kept_and_written_only_on_requ
         assert rows == {"a": "new", "b": "new", "c": "new", "d": "later"}
         assert cache.get("a") is None
         assert [(change.key, change.value) for change in users.recovered()] == [(key, "old") for key in "abc"]
-        assert "3 changes from a backup or an outdated snapshot" in caplog.text
+        assert "3 changes from a backup or an outdated copy" in caplog.text
         with users:
             users.write_recovered() if decision == "write" else users.discard_recovered()
         assert rows == dict.fromkeys("abc", expected) | {"d": "later"}

@@ -80,6 +80,7 @@ class Invariants:
         if known is cluster_map:
             self._check_settings(cluster_map)
             self._check_empty_promotions(cluster_map)
+            self._check_granted_locks(cluster_map)
         if cluster_map is self.newest:
             self._check_remote_sets(cluster_map)
 
@@ -98,6 +99,21 @@ class Invariants:
                 f"S4: {primary.incarnation.run_id[-3:]} has answered a write that no in-sync replica on "
                 "another host has"
             )
+
+    def _check_granted_locks(self, cluster_map: ClusterMap) -> None:
+        """S13: a new primary has every lock that the old one has granted, or the shard records a loss."""
+        previous = self.committed.get(cluster_map.version - 1)
+        if previous is None or self.world.outdated_hosts:
+            return
+        for shard in cluster_map.shards:
+            before = previous.shards_by_id.get(shard.shard_id)
+            if before is None or not before.holds_data or before.last_loss != shard.last_loss:
+                continue
+            old, new = self.world.process(before.primary), self.world.process(shard.primary)
+            if old and new and old is not new and len(new.log) < old.granted_offset:
+                raise InvariantViolationError(
+                    f"S13: {new.incarnation.run_id[-3:]} lacks a granted lock, but no loss is recorded"
+                )
 
     def _check_empty_promotions(self, cluster_map: ClusterMap) -> None:
         """S11: except in a cache, no empty node replaces a live primary or in-sync replica with data."""

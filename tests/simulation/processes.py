@@ -47,6 +47,7 @@ class SimulatedNode:
         delays: The delays that it has last reported.
         proposal: The proposal that it has accepted as a primary.
         proposal_offset: The length of its log at that time.
+        granted_offset: The length of its log up to which it would have granted locks, as a primary.
         is_stopping: Whether it is a replica that is shutting down.
     """
 
@@ -72,6 +73,7 @@ class SimulatedNode:
     proposed_in_sync_set: tuple[str, ...] = ()
     proposal: SetProposal | None = None
     proposal_offset: int = 0
+    granted_offset: int = 0
     is_stopping: bool = False
     acked: dict[str, int] = attrs.field(factory=dict)
     confirmed_offset: int = 0
@@ -244,7 +246,7 @@ class SimulatedNode:
                 True,
             )
             self.has_foreign_data = False
-            self.promotion_offset = len(self.log)
+            self.promotion_offset, self.granted_offset = len(self.log), 0
             # Earlier primaries may have acknowledged all of these writes.
             self.confirmed_offset = len(self.log)
         self.is_primary = is_primary
@@ -369,6 +371,8 @@ class SimulatedNode:
     def _release_replies(self) -> None:
         """Reply to the writes that enough replicas have acknowledged."""
         shard = self.shard
+        if shard is not None and not self.world.ack_replicas and self.may_write:
+            self._grant_locks(shard)
         if shard is None or not (self.world.ack_replicas or shard.is_replicated):
             return
         # In replicated mode, the rule alone must protect the writes, without help from the lease.
@@ -380,6 +384,13 @@ class SimulatedNode:
             # The source shard replies to imported writes.
             if isinstance(entry, int) and self.world.accepted_by[entry] == self.incarnation:
                 self.world.invariants.handle_reply(self, entry)
+
+    def _grant_locks(self, shard: ShardRecord) -> None:
+        """Treat every write as a lock, whose reply waits for a replica on another host."""
+        acked = (max(self.acked.get(each, 0) for each in ids) for ids in self.awaited_sets(shard) if ids)
+        offset = min((len(self.log), *acked))
+        if offset > max(self.granted_offset, self.promotion_offset):
+            self.granted_offset = offset
 
     def _is_confirmed(self, shard: ShardRecord, length: int) -> bool:
         if shard.is_replicated:

@@ -141,24 +141,24 @@ def _backup_from(port: Port) -> Event:
 def _with_defaults(base: Profile, hosts: int) -> dict[str, Event]:
     """Return the events of a README cluster, each with the workloads that the defaults protect from it."""
     profile = attrs.evolve(base, hosts=hosts)
+    workloads = frozenset({"backlog", "sessions", "locks"})
     event = partial(
         Event,
         ports=frozenset({Port.NODE, Port.REDIS, Port.CACHE}),
-        workloads=frozenset({"backlog", "sessions"}),
+        workloads=workloads,
         profile=profile,
         needs_hosts=True,
     )
-    with_locks = frozenset({"backlog", "sessions", "locks"})
     if hosts == 1:
         host_losses = {"crash-host": event(defaults.crash_all_hosts)}
     else:
         host_losses = {
-            "crash-host": event(defaults.crash_first_host, workloads=with_locks),
+            "crash-host": event(defaults.crash_first_host),
             # The sharded keyspace is eventually consistent, so a cut-off primary loses deletions.
-            "partition": event(partial(network.partition, host_index=0), workloads=with_locks - {"sessions"}),
+            "partition": event(partial(network.partition, host_index=0), workloads=workloads - {"sessions"}),
         }
     return {
-        "restart-rolling": event(defaults.restart_without_errors, is_planned=True, workloads=with_locks),
+        "restart-rolling": event(defaults.restart_without_errors, is_planned=True),
         **host_losses,
         "full-disk+crash": event(defaults.crash_with_full_disks, needs_disks=True),
         "power-cut": event(

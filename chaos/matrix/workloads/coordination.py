@@ -5,6 +5,7 @@ from typing import ClassVar
 
 from pycluster.chaos.matrix.invariants import CounterBounds, ExclusiveGrants
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
+from pycluster.client.commands.scripts import LOCK_DELAY_LUA
 from pycluster.client.patterns import Lock, LockTimeoutError, SlidingWindow, TokenBucket
 
 FOREVER_S = 86_400
@@ -25,13 +26,18 @@ class _Exclusive(Workload):
     def step(self) -> None:
         name = self.unique()
         self._grants.record(name, is_granted=self._request(name))
-        if name not in self._grants.granted:
+        if name not in self._grants.granted and not self._may_refuse(name):
             raise NoProgressError(f"a new {self.what} was refused")
-        self._grants.record(self._grants.granted[0], is_granted=self._request(self._grants.granted[0]))
+        for first in self._grants.granted[:1]:
+            self._grants.record(first, is_granted=self._request(first))
 
     def verify(self, circumstances: Circumstances) -> None:
         for name in self._grants.granted:
             self._grants.record(name, is_granted=self._request(name))
+
+    def _may_refuse(self, number: str) -> bool:
+        """Return whether the cluster may refuse the new grant with this number."""
+        return False
 
     @abstractmethod
     def _request(self, number: str) -> bool:
@@ -45,6 +51,10 @@ class Locks(_Exclusive):
 
     def handle_restore(self) -> None:
         self._grants.granted.clear()  # a restore skips locks if any port has keys
+
+    def _may_refuse(self, number: str) -> bool:
+        script = f"{LOCK_DELAY_LUA} return lock_delay({FOREVER_S * 1_000})"
+        return bool(self._client.execute("EVAL", script, 1, f"{self.name}:{number}") > 0)
 
     def _request(self, number: str) -> bool:
         name = f"{self.name}:{number}"

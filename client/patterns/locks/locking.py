@@ -1,28 +1,31 @@
 """The distributed lock algorithm. Acquiring, renewing and releasing each take one round trip.
 
-A grant waits for a replica on another host, so a primary that is cut off grants nothing. A lease-based lock
-can still be lost while its holder is suspended or disconnected. Each holder therefore gets a fencing token
-that is higher than all earlier tokens. The store of the protected data should reject lower tokens.
+A grant waits for a replica on another host, so a primary that is cut off grants nothing. A shard that
+may have lost a lock grants none until the TTL has passed since the loss. A lease-based lock can still be lost
+while its holder is suspended or disconnected. Each holder therefore gets a fencing token that is higher than
+all earlier tokens. The store of the protected data should reject lower tokens.
 
 A pycluster node recognises the owner and fencing tokens, and does not evict them
 (``crates/store/src/evict/coordination.rs``).
 """
 
+import enum
 import logging
 from typing import Any, Final
 
 import attrs
 
-from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, LOCK_DELAY_LUA
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.patterns.errors import LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
-from pycluster.client.patterns.steps.outages import OutagePolicy
+from pycluster.client.patterns.steps.outages import OutagePolicy, record_failure
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, blocking_request, read_request
+from pycluster.client.patterns.steps.steps import Send, Steps, blocking_request, read_request
 from pycluster.client.patterns.steps.waiters import Ticket, Waiters
 from pycluster.client.protocol.request import Request
+from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -56,8 +59,11 @@ end
 # that acquires the lock again at once would starve every waiter that is slower.
 _ACQUIRE_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
+    + LOCK_DELAY_LUA
     + """
 if holder and holder ~= ARGV[1] then return {0, redis.call('PTTL', KEYS[aside and 2 or 1]), beside} end
+local delay = holder and 0 or lock_delay(ARGV[2])
+if delay > 0 then return {-1, delay, beside} end
 if not holder and ARGV[4] == '1' and redis.call('EXISTS', KEYS[4]) == 0 then
     local turn = redis.call('PTTL', KEYS[5])
     if turn > 0 then return {0, turn, beside} end
@@ -85,6 +91,11 @@ return 1
 """,
     repeatable=True,
 )
+_REMAINING_SCRIPT: Final = Script(
+    LOCK_DELAY_LUA
+    + "return math.max(0, lock_delay(ARGV[1]), redis.call('PTTL', KEYS[1]), redis.call('PTTL', KEYS[2]))",
+    read_only=True,
+)
 # Without the second key, the name holds either the token of a redis-py lock or a cached integer.
 _HOLDER_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA + "return holder and (beside or #holder == 32) and holder", repeatable=True
@@ -103,6 +114,14 @@ redis.call('SET', KEYS[4], ARGV[1], 'PX', ARGV[3])
 return 1
 """
 )
+
+
+class _Attempt(enum.Enum):
+    """The outcome of `_ACQUIRE_SCRIPT`."""
+
+    DELAYED_BY_LOSS = -1
+    HELD_BY_OTHER = 0
+    ACQUIRED = 1
 
 
 @attrs.define(eq=False)
@@ -173,14 +192,26 @@ class LockSteps:
         # A fail-fast caller must not queue behind a caller that waits for a failover.
         with self._waiters.enqueue((self.name, self._is_fail_fast)) as ticket:
             yield from self._waiters.wait_for_turn(ticket, end_ms)
-            steps = self._acquire(ticket, wait_ms, end_ms)
-            if self._outage is None:
-                return (yield from steps)
-            return (
-                yield from self._outage.run_with_fallback(
-                    self.name, steps, self._acquire_in_outage, is_admission=True
+            outage = self._outage
+            if outage is None or not self._is_fail_fast:
+                return (yield from self._acquire(ticket, wait_ms, end_ms, is_fail_fast=False))
+            if not outage.breaker.may_await_replica(self.name):
+                steps = self._acquire(ticket, wait_ms, end_ms, is_fail_fast=True)
+                return (
+                    yield from outage.run_with_fallback(
+                        self.name, steps, self._acquire_in_outage, is_admission=True
+                    )
                 )
-            )
+            # The fail-fast limits would mistake the wait for a lost replica for an outage.
+            try:
+                held = yield from self._acquire(ticket, wait_ms, end_ms, is_fail_fast=False)
+            except ClusterError as exc:
+                record_failure(outage.breaker, self.name, exc)
+                if not assess_failure(exc, is_admission=True).falls_back:
+                    raise
+                return self._acquire_in_outage(outage.mode == "allow")
+            outage.breaker.record_reply(self.name)
+            return held
 
     def _acquire_in_outage(self, allowed: bool) -> Held:
         if not allowed:
@@ -190,7 +221,7 @@ class LockSteps:
         log.info("continuing without lock %r because the cluster is unavailable", self.name)
         return Held(self.name, 0, "", FOREVER_MS)
 
-    def _acquire(self, ticket: Ticket, wait_ms: int, end_ms: int) -> Steps[Held]:
+    def _acquire(self, ticket: Ticket, wait_ms: int, end_ms: int, *, is_fail_fast: bool) -> Steps[Held]:
         if ticket.outage is not None:
             yield from self._waiters.check_outage(ticket, self._read_holder())
         elif wait_ms and ticket.queue[:1] != [ticket]:
@@ -201,26 +232,36 @@ class LockSteps:
         while True:
             ticket.heartbeat_ms = sent_ms = clock.monotonic_ms()
             should_yield = not is_woken and sent_ms < end_ms
-            acquired, detail, holder = yield from self._try_acquire(ticket, owner, should_yield)
-            if acquired:
+            attempt, detail, holder = yield from self._try_acquire(ticket, owner, should_yield)
+            if attempt is _Attempt.ACQUIRED:
                 return Held(self.name, detail, owner, sent_ms + self.ttl_ms)
             remaining_ms = end_ms - clock.monotonic_ms()
             if remaining_ms > 0:
                 is_overtaken |= is_woken
                 # If the holder has died, the lock expires. A TTL of -1 belongs to another program's key.
                 pause_ms = min(remaining_ms, self._wait_slice_ms, detail + 1 if detail >= 0 else FOREVER_MS)
-                is_woken = yield from self._wait_for_release(holder, max(1, pause_ms), is_overtaken)
+                is_woken = yield from self._wait_for_release(
+                    holder, max(1, pause_ms), is_overtaken, is_fail_fast
+                )
+            elif attempt is _Attempt.DELAYED_BY_LOSS:
+                raise LockTimeoutError(
+                    self.name,
+                    f"is not granted for another {detail / 1_000:g} s: its shard may have lost writes, so "
+                    "another caller may hold it until its TTL has passed; see `pycluster history`",
+                )
             elif not should_yield:
                 raise LockTimeoutError(
                     self.name, f"is still held by another caller after {wait_ms / 1_000:g} s"
                 )
 
-    def _wait_for_release(self, holder: bytes | None, pause_ms: int, is_overtaken: bool) -> Steps[bool]:
+    def _wait_for_release(
+        self, holder: bytes | None, pause_ms: int, is_overtaken: bool, is_fail_fast: bool
+    ) -> Steps[bool]:
         """Wait until ``holder`` releases the lock. Return False on timeout."""
         key = self._wakeup_key
         blocking = blocking_request("BLPOP", key, pause_ms / 1_000, key=key, block_ms=pause_ms)
         reply = yield from self._waiters.wait_for_change(
-            blocking, self._read_holder(), holder, is_overtaken=is_overtaken, is_fail_fast=self._is_fail_fast
+            blocking, self._read_holder(), holder, is_overtaken=is_overtaken, is_fail_fast=is_fail_fast
         )
         return bool(reply != holder)
 
@@ -229,11 +270,11 @@ class LockSteps:
 
     def _try_acquire(
         self, ticket: Ticket, owner: str, should_yield: bool
-    ) -> Steps[tuple[bool, int, bytes | None]]:
-        """Return whether the lock was acquired, its fencing token or else its TTL, and its other holder."""
+    ) -> Steps[tuple[_Attempt, int, bytes | None]]:
+        """Return the outcome, the lock's fencing token or else its TTL, and its other holder."""
         keys = [*self._keys, self._fence_key, self._wakeup_key, self._turn_key]
         try:
-            acquired, detail, holder = yield from _ACQUIRE_SCRIPT.call(
+            attempt, detail, holder = yield from _ACQUIRE_SCRIPT.call(
                 keys, owner, self.ttl_ms, int(self._ignores_memory_limits), int(should_yield)
             )
         except GeneratorExit:
@@ -249,14 +290,11 @@ class LockSteps:
                     "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
                 )
             raise
-        return bool(acquired), int(detail), holder or None
+        return _Attempt(attempt), int(detail), holder or None
 
     def remaining_ms(self) -> Steps[int]:
-        """Return the remaining TTL of the current holder's lock."""
-        holder_ttl, name_ttl = yield SendAll(
-            [read_request("PTTL", self._keys[1]), read_request("PTTL", self.name)]
-        )
-        return max(0, *(left for left in (holder_ttl, name_ttl) if isinstance(left, int)), 0)
+        """Return the remaining TTL of the lock, which may be a lock that the shard has lost."""
+        return int((yield from _REMAINING_SCRIPT.call(self._keys, self.ttl_ms)))
 
     def is_held(self) -> Steps[bool]:
         """Return whether any caller holds the lock."""

@@ -29,7 +29,7 @@ from pycluster.client.patterns.steps.steps import (
 )
 from pycluster.client.patterns.steps.waiters import Waiters
 from pycluster.client.patterns.values.serializers import Codec
-from pycluster.client.patterns.writing.recovery import FIND_MARK_LUA, RecoveredEntries
+from pycluster.client.patterns.writing.recovery import APPEND_LUA, FIND_MARK_LUA, RecoveredEntries
 from pycluster.client.protocol.request import Request
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
@@ -47,8 +47,8 @@ CHECKPOINT_TIMEOUT_MS: Final = 30_000
 
 # Without a token, a repeated entry is better than a lost one.
 _APPEND_SCRIPT: Final = Script(
-    f"""
-local id = redis.call('XADD', KEYS[1], '*', 'k', ARGV[1], 'v', ARGV[2])
+    f"""{APPEND_LUA}
+local id = append({{'k', ARGV[1], 'v', ARGV[2]}})
 {AWAIT_REPLICA_LUA}
 return {{id, redis.call('XLEN', KEYS[1])}}
 """,

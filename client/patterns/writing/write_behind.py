@@ -31,7 +31,7 @@ class WriteBehind:
     The database lags behind the journal, so a pending change overwrites a later direct write to its row.
     In an outage, a loader would get the old row, so reads through ``cache`` raise the error by default.
 
-    Changes that come from a backup, or from a snapshot after a crash, may be older than their rows. The
+    Changes that come from a backup, or from an outdated copy of a shard, may be older than their rows. The
     writer sets them aside and logs a warning; see :meth:`recovered`.
 
     Args:
