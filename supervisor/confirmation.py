@@ -1,4 +1,4 @@
-"""Warns before a command evicts or deletes data, and asks for confirmation on a terminal."""
+"""Lets a command evict or delete data only after a confirmation, on a terminal or by `--yes`."""
 
 import os
 from collections.abc import Callable, Sequence
@@ -17,16 +17,15 @@ class Impact:
     Attributes:
         notes: Consequences that lose no data, such as a lower memory limit.
         losses: Data that the change evicts or deletes.
-        risks: Weaker guarantees and disconnected clients. They lose no data, but are confirmed too.
-        refusal: If not empty, the error of a command that has neither `--yes` nor a terminal. Otherwise such
-            a command only warns.
+        risks: Other consequences, such as weaker guarantees. They are confirmed only on a terminal.
+        refusal: The error of a command that has losses, but neither `--yes` nor a terminal.
         remedy: How to avoid the losses. It precedes the prompt.
     """
 
     notes: Sequence[str] = ()
     losses: Sequence[str] = ()
     risks: Sequence[str] = ()
-    refusal: str = ""
+    refusal: str = "this loss of data needs a confirmation: repeat the command with --yes"
     remedy: str = ""
 
     @property
@@ -34,8 +33,12 @@ class Impact:
         """The notes, and a warning for each loss and risk."""
         return [*self.notes, *(f"warning: {each}" for each in (*self.losses, *self.risks))]
 
+    def without_refusal(self) -> Self:
+        """Turn the losses into risks, for a command that must proceed when nobody can confirm it."""
+        return attrs.evolve(self, losses=(), risks=[*self.losses, *self.risks])
+
     def with_decompression(self, losses: Sequence[str]) -> Self:
-        """Add the losses from switching `value-compression` off, which always need a confirmation."""
+        """Add the losses from switching `value-compression` off."""
         if not losses:
             return self
         refusal = (
@@ -61,13 +64,13 @@ def confirm_impact(impact: Impact, *, assume_yes: bool) -> None:
 
     Raises:
         click.Abort: the user declined.
-        InputError: the impact has a `refusal`, and nobody can confirm it.
+        InputError: the impact has losses, and nobody can confirm them.
     """
     print_notes(impact.lines)
     if not (impact.losses or impact.risks) or assume_yes:
         return
     if not (os.isatty(0) and os.isatty(2) and is_foreground_job()):
-        if impact.refusal:
+        if impact.losses:
             raise InvalidChangeError(impact.refusal)
         return
     if impact.remedy:

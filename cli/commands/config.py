@@ -16,7 +16,7 @@ from pycluster.runtime.setting_scopes import MULTI_VALUE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
-from pycluster.supervisor.confirmation import confirm_impact, print_notes, yes_option
+from pycluster.supervisor.confirmation import Impact, confirm_impact, print_notes, yes_option
 from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.opening import open_cluster, open_running_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -136,12 +136,14 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         taken_back = (*(name for name in names if name in before), *entries_for_settings(before, names))
         return ChangeSettings(since=common.version, given=given, taken_back=taken_back)
 
+    impact = Impact()
     if {*EVICTION_SETTINGS, COMPRESSION_SETTING} & {*given, *names}:
         cluster_map = load_cluster_map(directory)
         losses = validate_cluster_settings(directory, cluster_map, build_change(cluster_map.settings))
         after = config.with_cluster_wide_change(given, names)
-        impact = predict_impact(directory, config, after, all_hosts=cluster_map)
-        confirm_impact(impact.with_decompression(losses), assume_yes=assume_yes)
+        impact = predict_impact(directory, config, after, all_hosts=cluster_map).with_decompression(losses)
+    weaker = describe_weaker_guarantees(config, config.with_cluster_wide_change(given, names))
+    confirm_impact(attrs.evolve(impact, risks=weaker), assume_yes=assume_yes)
     warnings = submit(directory, build_change).warnings
     for name, value in given.items():
         was = f" (was {before[name] or 'none'})" if before.get(name, value) != value else ""
@@ -149,8 +151,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
     for name in names:
         click.echo(f"unset {name}: each host uses its value from `up` again")
     after = config.with_cluster_wide_change(given, names)
-    weaker = describe_weaker_guarantees(config, after)
-    print_notes((*describe_override_conflicts(config, given), *warnings, *weaker))
+    print_notes((*describe_override_conflicts(config, given), *warnings))
     if config.has_persistence and not after.has_persistence:
         click.echo("persistence is off: the nodes rename their data files to *.obsolete-*", err=True)
 

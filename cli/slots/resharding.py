@@ -119,7 +119,7 @@ class Resharding:
     def _check_memory(
         self, transfers: Sequence[Transfer], memory: Mapping[ShardId, MemoryUsage], *, assume_yes: bool
     ) -> dict[ShardId, int]:
-        """Raise `InputError` if a target would run out of memory, and warn about possible evictions.
+        """Raise `InputError` if a target would run out of memory, and have evictions confirmed.
 
         The estimate for a compressing target can be far too low, because one dictionary must serve its own
         values and the migrated ones. Such a target must not evict unless the user has confirmed that.
@@ -144,10 +144,7 @@ class Resharding:
                 warning = (
                     f"{name} will evict about {format_mib(excess[shard_id])} to stay within its maxmemory"
                 )
-                if target.compresses:
-                    losses.append(f"{warning}; {_COMPRESSION_RISK}")
-                else:
-                    click.echo(warning, err=True)
+                losses.append(f"{warning}; {_COMPRESSION_RISK}" if target.compresses else warning)
             elif target.compresses and target.limit and target.evicts and incoming.stored:
                 if fits_with_margin(incoming, target):
                     limits[shard_id] = target.limit
@@ -195,7 +192,7 @@ class Resharding:
         Args:
             transfers: The plan.
             resume_command: The command that resumes an incomplete migration.
-            assume_yes: Do not ask before a compressing target evicts keys.
+            assume_yes: Do not ask before a target evicts keys.
 
         Raises:
             InputError: a target has too little memory or too few replicas, or a confirmation is missing.

@@ -208,13 +208,11 @@ def test_restore_into_undersized_cluster_fails_and_reports_partial_changes(backu
             client.config_set("maxmemory-policy", "allkeys-lru")
             client.mset_nonatomic({f"own:{number}": "x" * 10_000 for number in range(4_000)})
             args = ("restore", str(backup), "--dir", str(cluster.directory), "--only", "slots", "--replace")
+            evicted = client.info("stats")["evicted_keys"]
             evicting = run(*args)
             assert "warning: the target will evict keys" in evicting.stderr
-            assert (evicting.returncode, "evicted keys during the restore" in evicting.stderr) == (1, True), (
-                evicting
-            )
-            client.flushall()
-            client.mset_nonatomic({f"own:{number}": "x" * 10_000 for number in range(4_000)})
+            assert (evicting.returncode, "with --yes" in evicting.stderr) == (2, True), evicting
+            assert client.info("stats")["evicted_keys"] == evicted
             accepted = run(*args, "--yes")
             assert (accepted.returncode, "maxmemory and evicted" in accepted.stderr) == (0, True), accepted
 

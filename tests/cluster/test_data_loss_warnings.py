@@ -1,4 +1,4 @@
-"""Commands report memory limits, and warn or ask before they evict or delete data."""
+"""Commands report memory limits, and need a confirmation to evict or delete data."""
 
 import os
 import re
@@ -65,6 +65,8 @@ def test_reducing_node_memory_requires_interactive_confirmation(command_line: Co
             status, output = on_terminal(command_line, "n", *args)
             assert (status, PROMPT in output) == (CANCELLED, True), output
             assert f"port {port}: this lowers maxmemory from 60 MiB per node to 30 MiB per node" in output
+            refused = command_line.run(*args)
+            assert (refused.returncode, "with --yes" in refused.stderr) == (2, True), refused.stderr
         for refused_args, cause in (
             (("add-node", "--count", "3"), "--cache 60mb is too small"),
             (("config", "set", "maxmemory", "8mb"), "a node needs at least 16mb"),
@@ -75,8 +77,8 @@ def test_reducing_node_memory_requires_interactive_confirmation(command_line: Co
         assert (len(command_line.config.nodes), command_line.config.common) == (1, {})
         assert (client.dbsize(), client.info("memory")["maxmemory"]) == (keys, 60 * MIB)
 
-        # Without a terminal there is a warning but no prompt. Its estimate matches the amount evicted.
-        added = command_line.run("add-node")
+        # With `--yes` there is a warning but no prompt. Its estimate matches the amount evicted.
+        added = command_line.run("add-node", "--yes")
         assert (added.returncode, PROMPT in added.stderr) == (0, False)
         found = re.search(
             rf"warning: port {port}: up to (\S+) MiB of \S+ MiB of data will be evicted", added.stderr
@@ -103,6 +105,7 @@ def test_closing_a_port_with_data_requires_interactive_confirmation(command_line
         status, output = on_terminal(command_line, "", "up", "--plain-port", f"{jobs}=0")
         assert (status, PROMPT in output) == (CANCELLED, True), output
         assert f"warning: closing port {jobs} deletes 2 keys" in output
+        assert command_line.run("up", "--plain-port", f"{jobs}=0").returncode == 2
         assert queue.dbsize() == 2
 
         # Replacing a port keeps the number of nodes, so no share shrinks, even briefly.

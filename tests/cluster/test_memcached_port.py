@@ -63,7 +63,7 @@ def test_memcached_port_can_be_added_to_and_removed_from_a_running_cluster(
     assert f"memcached 127.0.0.1:{port}" in command_line.succeed("up", "--detach")
     assert client_of(port).stats()[b"limit_maxbytes"] == 80 << 20
     assert client_of(port).get("kept") == b"1"
-    result = command_line.run("up", "--memcached-port", "0")
+    result = command_line.run("up", "--memcached-port", "0", "--yes")
     assert result.returncode == 0
     assert re.fullmatch(
         rf"warning: closing port {port} deletes \d+ keys?\nclosed port {port} and deleted its data\n",

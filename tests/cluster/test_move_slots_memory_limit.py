@@ -149,6 +149,8 @@ def test_move_slots_is_refused_up_front_if_the_target_cannot_free_memory(
         client.set(f"{{a}}limit:{number}", "x" * 10_000)
     wait_until(lambda: node.info("memory")["coordination_keys"] == 0, "the measurement")
     done = move_slot(cluster, target.port)
+    assert (done.returncode, "need a confirmation" in done.stderr) == (2, True), done.stderr
+    done = move_slot(cluster, target.port, "--yes")
     assert (done.returncode, "will evict about" in done.stderr) == (0, True), done.stderr
 
 

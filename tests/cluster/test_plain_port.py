@@ -144,7 +144,7 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
         assert client.get("kept") == b"1"
     keyspaces = {(node["slots"] and "slots") or node["plain_port"] for node in command_line.status()["nodes"]}
     assert plain_port in keyspaces
-    closed = command_line.run("up", "--plain-port", f"{plain_port}=0")
+    closed = command_line.run("up", "--plain-port", f"{plain_port}=0", "--yes")
     assert closed.returncode == 0
     assert closed.stderr.splitlines() == [
         f"warning: closing port {plain_port} deletes 1 key",

@@ -55,4 +55,5 @@ def test_dry_runs_and_a_restored_start_command(command_line: CommandLine) -> Non
     node = redis.Redis(port=port)
     node.mset({f"{{a}}{index}": bytes(1 << 20) for index in range(24)})
     node.config_set("maxmemory", "20mb")
-    assert "will be evicted" in command_line.run("config", "set", "maxmemory-policy", "allkeys-lru").stderr
+    refused = command_line.run("config", "set", "maxmemory-policy", "allkeys-lru")
+    assert (refused.returncode, "will be evicted" in refused.stderr, node.dbsize()) == (2, True, 24)

@@ -62,7 +62,7 @@ def test_redis_port_is_imported_backed_up_closed_and_restored(
         command_line.succeed("import", source.url, "--redis-port", str(port), "--pause", "120")
     command_line.succeed("backup", backup)
 
-    closed = command_line.run("up", "--redis-port", f"{port}=0")
+    closed = command_line.run("up", "--redis-port", f"{port}=0", "--yes")
     assert f"closed port {port} and deleted its data" in closed.stderr
     assert bind_errno("127.0.0.1", port) is None
     assert f"--redis-port {port}` to add it" in command_line.run("restore", backup).stderr

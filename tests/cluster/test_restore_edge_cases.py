@@ -147,7 +147,7 @@ def test_deleted_and_changed_users_are_named_before_anything_changes(
         plan = RestorePlan(targets=targets, replace=True, users=True)
         with pytest.raises(click.Abort):
             RestoreRun(backup, plan, print, lambda _done, _total: None, decline).run()
-    [[created, reset]] = [each.losses for each in impacts]
+    [[created, reset]] = [each.risks for each in impacts]
     assert created.endswith("even if they were deleted after the backup: deleted")
     assert reset.endswith("to the backup's: disabled")
     restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--replace")

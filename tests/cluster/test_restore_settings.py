@@ -135,7 +135,9 @@ def test_restore_settings_rejects_insufficient_maxmemory_before_writing(command_
         client.set("job", bytes(20_000_000))
         for options in (["--dry-run"], []):
             refused = command_line.run("restore", folder, "--settings", "--missing", *options)
-            assert (refused.returncode != 0, "eviction is off" in refused.stderr) == (True, True)
+            assert (refused.returncode != 0, "eviction is off" in refused.stderr) == (True, True), (
+                refused.stderr
+            )
         assert not client.exists("page")
     dry = command_line.succeed("restore", folder, "--dry-run", "--match", "none:*")
     assert f"the target already has data on port {port} (keys: 1)" in dry

@@ -29,7 +29,7 @@ def test_missing_replicas_are_added(runbook: Runbook, single_host: Host) -> None
     replicas = [node["name"] for node in cli.complete_status()["nodes"] if node["role"] == "replica"]
     for name, source in zip(replicas, ("status", "doctor"), strict=True):
         cli.succeed("remove-node", "--force", name)
-        follow_advice(cli, "no replica", source=source)
+        follow_advice(cli, "no replica", source=source, confirms=True)
     runbook.finish(single_host)
 
 
@@ -72,7 +72,7 @@ def test_shard_on_one_host_gets_a_replica_on_another(runbook: Runbook) -> None:
     second.join(first, "--nodes", "1", "--primaries", "1")
     while problem in first.cli.run("doctor").stdout:
         [add_replica] = advised_commands(first.cli, problem)
-        runbook.run(second, add_replica)
+        runbook.run(second, f"{add_replica} --yes")
     with second.client(PORT, is_admin=True) as node:
         node.execute_command("ACL SETUSER", "stray", "on", ">secret")
     [restart] = advised_commands(first.cli, "differ from those on most nodes")
@@ -129,7 +129,7 @@ def test_writes_are_acknowledged_in_another_zone(runbook: Runbook) -> None:
     second.join(first, "--zone", "b", "--nodes", "1", "--primaries", "1")
     problem = "acknowledged within the primary's zone"
     [add_replica] = advised_commands(first.cli, problem)
-    runbook.run(second, add_replica)
+    runbook.run(second, f"{add_replica} --yes")
     wait_until_resolved(first.cli, problem)
 
 

@@ -33,7 +33,7 @@ def test_overridden_settings_are_restored(runbook: Runbook, single_host: Host) -
         follow_advice(cli, "but the cluster-wide value is")
     for port in (CACHE_PORT, REDIS_PORT):
         _execute(single_host, port, "CONFIG SET maxmemory 200mb")
-        follow_advice(cli, "overrides --cache")
+        follow_advice(cli, "overrides --cache", confirms=True)
     runbook.finish(single_host)
 
 

@@ -67,7 +67,7 @@ def test_capacity_is_added_with_manual_placement(runbook: Runbook) -> None:
     runbook.run(third, rebalance)
     assert sum(bool(shard.slots) for shard in third.cluster_map.shards) == 2
     [add_replica] = advised_commands(third.cli, "would have no node left", source="status")
-    runbook.run(second, add_replica)
+    runbook.run(second, f"{add_replica} --yes")
     wait_until_resolved(third.cli, "cannot lose", source="status")
     runbook.finish(first, second, third)
 

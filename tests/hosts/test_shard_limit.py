@@ -83,7 +83,7 @@ def test_primary_enforces_the_limit_of_a_smaller_replica(hosts: tuple[Host, ...]
     small.cli.succeed("up", "--cache", "40mb")
     wait_until(lambda: limit_mib(large) == 40, "the raised limit")
     fill(large, 40)
-    assert "will be evicted" in small.cli.run("up", "--cache", "32mb").stderr
+    assert "will be evicted" in small.cli.run("up", "--cache", "32mb", "--yes").stderr
 
     small.cli.succeed("remove-node", str(PORT), "--force")
     wait_until(lambda: limit_mib(large) == 64, "the capacity to return")
@@ -99,7 +99,10 @@ def test_join_of_a_smaller_host_announces_evictions_and_a_stopped_queue(hosts: t
         queue.rpush("jobs", VALUE)
     join = ("--join", f"{large.machine.address}:{BUS_PORT}", "--secret-file", str(large.cli.path / "secret"))
     location = ("--bind", small.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
-    result = small.cli.run("up", "--detach", *location, *join, "--cache", "40mb")
+    command = ("up", "--detach", *location, *join, "--cache", "40mb")
+    assert small.cli.run(*command).returncode == 2
+    assert len(large.cluster_map.hosts) == 1
+    result = small.cli.run(*command, "--yes")
     warnings = result.stderr
     assert result.returncode == 0, warnings
     assert re.search(r"the shard of \S+ will be limited to 20 MiB.* will be evicted", warnings), warnings

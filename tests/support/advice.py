@@ -11,12 +11,21 @@ from pycluster.cli.main import COMMANDS
 
 
 def follow_advice(
-    cli: CommandLine, problem: str, *, source: str = "doctor", stdin: str = "", **placeholders: str
+    cli: CommandLine,
+    problem: str,
+    *,
+    source: str = "doctor",
+    stdin: str = "",
+    confirms: bool = False,
+    **placeholders: str,
 ) -> str:
-    """Run and return the last command that is advised for `problem`, and wait until that is resolved."""
+    """Run and return the last command that is advised for `problem`, and wait until that is resolved.
+
+    With `confirms`, each part of the command gets `--yes`, for a cache that has to evict keys.
+    """
     command = advised_commands(cli, problem, source=source, **placeholders)[-1]
     for part in command.split(" && "):
-        cli.shell(part, stdin=stdin)
+        cli.shell(f"{part} --yes" if confirms else part, stdin=stdin)
     wait_until_resolved(cli, problem, source=source)
     return command
 

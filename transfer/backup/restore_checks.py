@@ -104,10 +104,10 @@ class RestoreChecks:
             self._confirm(Impact(losses=shortages, refusal=refusal))
         remedy = "to keep the newer keys, first add hosts or raise the memory limit"
         if evictions:
-            refusal = f"the lost data does not fit: {remedy}; or accept the eviction of keys with --yes"
-            self._confirm(Impact(losses=evictions, refusal=refusal if plan.lost else "", remedy=remedy))
-            if plan.lost:
-                self.evictable_ports |= {each.data.plain_port for each in targets}
+            data = "lost data" if plan.lost else "backup"
+            refusal = f"the {data} does not fit: {remedy}; or accept the eviction of keys with --yes"
+            self._confirm(Impact(losses=evictions, refusal=refusal, remedy=remedy))
+            self.evictable_ports |= {each.data.plain_port for each in targets}
 
     def confirm_users(self, users: Sequence[str], existing: Sequence[str]) -> None:
         """Report the access that the ACL lines `users` would restore, and prompt an interactive user to
@@ -119,7 +119,7 @@ class RestoreChecks:
                 self._warn(change)
         elif changes:
             remedy = "to restore only the keys, cancel and add --match '*'"
-            self._confirm(Impact(losses=changes, remedy=remedy))
+            self._confirm(Impact(risks=changes, remedy=remedy))
 
     def advise_compression(self, target: RestoreTarget, *, has_evicted: bool = False) -> str:
         """Return a message suffix with the fixes for a target that lacks compression, once per restore."""

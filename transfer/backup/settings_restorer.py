@@ -46,7 +46,7 @@ class SettingsChange:
     def describe(self) -> list[str]:
         """Return the lines of a dry run."""
         lines = [*describe_dry_plan(self.directory, self.plan), *self.impact.lines]
-        return [*lines, "these settings need a confirmation or --yes"] if self.impact.refusal else lines
+        return [*lines, "these settings need a confirmation or --yes"] if self.impact.losses else lines
 
     def new_databases(self, port: int) -> range:
         """Return the databases that the plan adds to a plain port, or to the shards for port 0."""
@@ -117,4 +117,4 @@ def _with_eviction_refusal(path: Path, plan: Plan, impact: Impact) -> Impact:
     if not losses:
         return impact
     refusal = "the backup's settings can evict existing keys: omit --settings, or confirm with --yes"
-    return attrs.evolve(impact, losses=losses, refusal=impact.refusal or refusal)
+    return attrs.evolve(impact, losses=losses, refusal=refusal)

@@ -19,7 +19,7 @@ from pycluster.supervisor.changes.planner import make_plan
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.facts import facts_among
-from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS
+from pycluster.supervisor.configuration.memory import EVICTION_SETTINGS, NOEVICTION
 from pycluster.supervisor.configuration.port_facts import port_of
 from pycluster.supervisor.configuration.swaps import outstanding, without_facts
 from pycluster.supervisor.confirmation import Impact
@@ -29,6 +29,7 @@ from pycluster.supervisor.diagnostics.decompression import (
     starts_with_compression,
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import eviction_policy
 from pycluster.supervisor.errors import UnresponsiveHostsError
 from pycluster.supervisor.wording import join_with_and
 lazy from pycluster.runtime.own_certificate import passing_certificate
@@ -56,6 +57,9 @@ def check_all_hosts(directory: ClusterDirectory, plan: Plan) -> tuple[Plan, Impa
     all_hosts = cluster_map if plan.change.given.keys() & EVICTION_SETTINGS else None
     impact = predict_impact(directory, plan.before, plan.result, all_hosts=all_hosts, warns_of_oom=True)
     impact = attrs.evolve(impact, losses=[*impact.losses, *losses], risks=risks)
+    if not plan.seen.is_running:
+        # A refused start would leave the host down, for example under systemd.
+        impact = impact.without_refusal()
     return plan, impact.with_decompression(decompression or _predict_decompression(directory, plan))
 
 
@@ -88,8 +92,9 @@ def _check_facts(directory: ClusterDirectory, plan: Plan, cluster_map: ClusterMa
         note = f"warning: {exc.reason}. While a quorum is missing, {effect}"
     names = [name for name in facts_among(plan.change.given) if port_of(name) not in plan.closed_shards]
     needs_room = any(name.endswith((" replica", " maxmemory")) for name in names)
+    may_evict = needs_room and eviction_policy(plan.result, 0) != NOEVICTION
     unknown = "cannot check whether the other hosts evict keys to make room for the port"
-    return attrs.evolve(plan, notes=[*plan.notes, note]), [unknown] if needs_room else []
+    return attrs.evolve(plan, notes=[*plan.notes, note]), [unknown] if may_evict else []
 
 
 def _predict_decompression(directory: ClusterDirectory, plan: Plan) -> list[str]:

@@ -13,9 +13,9 @@ from pycluster.supervisor.changes.checks.plan_impact import check_all_hosts
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.changes.procedure import plan_options
-from pycluster.supervisor.confirmation import Impact
+from pycluster.supervisor.confirmation import Impact, confirm_impact
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.errors import InputError, SupervisorError
 
 CONFIG = port_options("memcached:11211", nodes=1, replicas=0).new_config()
 
@@ -46,8 +46,22 @@ def test_dry_run_finds_the_saved_users_that_up_replaces(directory: ClusterDirect
 def test_start_warns_before_it_deletes_a_memcached_snapshot(directory: ClusterDirectory) -> None:
     (directory.node_directory(CONFIG.nodes[-1]) / "dump.rdb").write_bytes(b"REDIS")
     plan = plan_options(directory, port_options("memcached:11211=0"), is_running=False)
-    [loss] = check_all_hosts(directory, plan)[1].losses
-    assert "deletes any data" in loss
+    impact = check_all_hosts(directory, plan)[1]
+    confirm_impact(impact, assume_yes=False)
+    assert any("deletes any data" in line for line in impact.lines)
+
+
+def test_running_host_changes_nothing_without_a_confirmation_of_its_losses(
+    directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(procedure, "has_supervisor", lambda _: True)
+    monkeypatch.setattr(procedure, "check_plan", lambda _, plan: (plan, Impact(losses=["deletes 1 key"])))
+    monkeypatch.setattr(procedure, "commit", commit := Mock())
+    with pytest.raises(InputError, match="--yes"):
+        procedure.apply_options(directory, UpOptions(), allow_running=True, assume_yes=False)
+    commit.assert_not_called()
+    procedure.apply_options(directory, UpOptions(), allow_running=True, assume_yes=True)
+    commit.assert_called_once()
 
 
 def test_interrupted_change_reports_that_it_may_continue(

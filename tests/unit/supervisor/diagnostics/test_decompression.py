@@ -55,7 +55,7 @@ def test_change_at_a_port_affects_only_its_nodes():
 
 
 def test_decompression_loss_needs_yes_without_a_terminal():
-    confirm_impact(Impact(losses=["evicts"]).with_decompression([]), assume_yes=False)
+    confirm_impact(Impact(risks=["weaker"]).with_decompression([]), assume_yes=False)
     confirm_impact(Impact().with_decompression(["evicts"]), assume_yes=True)
     with pytest.raises(InputError, match="--yes"):
         confirm_impact(Impact().with_decompression(["evicts"]), assume_yes=False)
