@@ -27,6 +27,8 @@ SECURITY_OPTIONS = (
         "-@dangerous",
     ),
 )
+OPEN_OPTIONS = ("--protected-mode", "no")
+"""Lets the client machine use a cluster without `SECURITY_OPTIONS`."""
 
 
 class Access:

@@ -24,7 +24,10 @@ from pycluster.supervisor.monitoring.connections import control
 FIREWALL = "nft"
 REDIS_PORT, CACHE_PORT = 6379, 6380
 ENTRY_POINT = ("env", "--block-signal=TERM", "pycluster", "up", "--bind", "*")
-COMMAND = f"--nodes 6 --replicas 1 --cache 1gb --redis-port {REDIS_PORT} --cache-port {CACHE_PORT}"
+COMMAND = (
+    f"--nodes 6 --replicas 1 --cache 1gb --redis-port {REDIS_PORT} --cache-port {CACHE_PORT} "
+    "--protected-mode no"
+)
 STOP_TIMEOUT_S = 60
 PROCESS_INTERVAL_S = 0.005
 

@@ -979,6 +979,9 @@ def read_setting(name: str, value: str) -> str:
     message for an invalid value.
     """
 
+def is_tcp_peer_owner(local: tuple[str, int], peer: tuple[str, int]) -> bool:
+    """Return whether the peer of a local TCP connection belongs to root or to this process's user."""
+
 def node_file_limit(clients: int) -> int:
     """Return the open file limit that a cluster's node needs for this many clients."""
 

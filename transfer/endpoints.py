@@ -170,7 +170,8 @@ def _no_shard_error(directory: ClusterDirectory, plain_port: int) -> SupervisorE
 
 def unreachable_message(side: str, error: Any, settings: dict[str, Any]) -> str:
     """Build the message for a failure to connect to any seed. ``error`` is the NoNodeReachableError."""
-    if _has_cause(error, AuthenticationError):
+    # The refusal of protected mode names its own remedies.
+    if _has_cause(error, AuthenticationError) and "DENIED" not in str(error):
         detail = "wrong username or password" if settings.get("password") else "a password is required"
         return f"authentication to the {side} failed: {detail}; the URL format is redis://[USER:PASSWORD@]HOST:PORT"
     if _has_cause(error, NoPermissionError):

@@ -36,7 +36,7 @@ FAILED_BATCHES_MAX = 3
 """After this many consecutive batches fail entirely, the target is considered down and the import aborts."""
 TIMEOUT_S = 60.0
 # Error codes that a retry cannot fix.
-_FATAL_CODES = frozenset({"NOPERM", "NOAUTH", "WRONGPASS"})
+_FATAL_CODES = frozenset({"DENIED", "NOPERM", "NOAUTH", "WRONGPASS"})
 
 # Error codes that concern only one command: the target is healthy, and the command's keys are copied instead.
 _COMMAND_ERROR_CODES = frozenset({"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "CROSSSLOT"})

@@ -160,6 +160,7 @@ class Fleet:
             *("--placement", "auto", "--replicas", str(self.copies - 1), "--zone", ZONES[0]),
             *("--nodes", str(self.nodes_per_host), "--maxmemory", self._maxmemory, "--save", ""),
             *("--consistency", "acknowledged", "--cluster-node-timeout", str(NODE_TIMEOUT_MS)),
+            *("--protected-mode", "no"),
         )
 
     def _add_host(self) -> Host:

@@ -14,7 +14,7 @@ import attrs
 import psutil
 
 from pycluster.chaos import planned_steps
-from pycluster.chaos.access import APPLICATION_USER, SECURITY_OPTIONS, Access
+from pycluster.chaos.access import APPLICATION_USER, OPEN_OPTIONS, SECURITY_OPTIONS, Access
 from pycluster.chaos.boot import record_holder
 from pycluster.chaos.boot_faults import COMPILER
 from pycluster.chaos.container import CACHE_PORT, FIREWALL, REDIS_PORT, Container, running_container
@@ -445,11 +445,15 @@ def deploy(profile: Profile, capabilities: Capabilities) -> Iterator[Deployment]
         return
     if profile.is_readme:
         with HostCluster(
-            profile.hosts, _readme_ports(PORT), base_options=profile.options, spread=False, disk=disk
+            profile.hosts,
+            (*OPEN_OPTIONS, *_readme_ports(PORT)),
+            base_options=profile.options,
+            spread=False,
+            disk=disk,
         ) as cluster:
             yield ReadmeHosts(cluster)
         return
-    options = [*(SECURITY_OPTIONS if profile.is_secured else ()), *_up_options(profile, PORT)]
+    options = [*(SECURITY_OPTIONS if profile.is_secured else OPEN_OPTIONS), *_up_options(profile, PORT)]
     if profile.zones:
         # A joining host inherits every port but the metrics port.
         host_options = [

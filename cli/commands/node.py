@@ -17,6 +17,8 @@ from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS
 from pycluster.supervisor.configuration.open_users import (
+    PROTECTED_MODE,
+    exposed_users,
     external_addresses,
     open_access_warning,
     passwordless_users,
@@ -122,7 +124,7 @@ def node(
     _check_process_options(settings, level)
     check_settings(settings)
     saves_by_default = "save" not in settings
-    settings = {**snapshot_defaults(settings), **settings}
+    settings = {PROTECTED_MODE: "yes", **snapshot_defaults(settings), **settings}
     if path is not None and not path.is_dir():
         raise InputError(f"directory {path} does not exist")
     log_file = settings.get("logfile", "")
@@ -138,9 +140,8 @@ def node(
             output=(2,) if sys.__stderr__ else (),
         )
 
-    if note := open_access_warning(
-        external_addresses(bind), passwordless_users(settings), "--requirepass-file FILE"
-    ):
+    users = exposed_users(passwordless_users(settings), settings)
+    if note := open_access_warning(external_addresses(bind), users, "--requirepass-file FILE"):
         log.warning("%s", note)
 
     spec = StandaloneSpec(

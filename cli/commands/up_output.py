@@ -15,6 +15,7 @@ from pycluster.supervisor.changes.checks.exposure import (
     exposure_warnings,
     memcached_auth_notes,
     password_warnings,
+    protected_mode_notes,
 )
 from pycluster.supervisor.changes.checks.machine import budget_notes, memory_warnings
 from pycluster.supervisor.changes.observation import Observation
@@ -75,6 +76,7 @@ def config_warnings(path: Path, config: ClusterConfig, options: UpOptions, seen:
         *memory_warnings(config),
         *budget_notes(config),
         *exposure_warnings(directory, config),
+        *protected_mode_notes(directory, config),
         *replicas_warnings(options, directory),
     ]
     if options.has_auto_nodes:

@@ -25,7 +25,7 @@ def handshake_steps(options: ClientOptions, address: Address, own_address: str =
     :func:`~pycluster.client.unix_sockets.own_address`.
 
     Raises:
-        AuthenticationError: the user name or password is missing or wrong.
+        AuthenticationError: the user name or password is missing or wrong, or protected mode is on.
         LoadingError: the server is not ready to serve requests yet.
         ConnectionFailedError: the server refused the connection for another reason, such as too many clients.
     """
@@ -82,9 +82,9 @@ def _lacks_resp3(reply: Any) -> bool:
 
 
 def check_admitted(reply: Any, address: Address) -> Any:
-    """Return a handshake reply, or raise ConnectionFailedError if the server is full or in protected mode.
+    """Return a handshake reply, or raise the error of a server that is full or in protected mode.
 
-    Such a server sends one error and disconnects, so the remaining replies of the batch never arrive.
+    Such a server may send one error and disconnect, so that the remaining replies of the batch never arrive.
     """
     if isinstance(reply, ResponseError) and reply.message.startswith(("ERR max number of clients", "DENIED")):
         raise _handshake_error(reply, address)
@@ -107,5 +107,7 @@ def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]]
 def _handshake_error(error: ResponseError, address: Address) -> Exception:
     if isinstance(error, (AuthenticationError, LoadingError)):
         return error
+    if error.code == "DENIED":
+        return AuthenticationError(error.message)
     hint = _DATABASE_HINT if error.message.endswith("DB index is out of range") else ""
     return ConnectionFailedError(address, f"refused: {error.message}{hint}")

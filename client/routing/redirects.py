@@ -123,7 +123,18 @@ _NODE_DOWN_FAILURES: Final = (FailureKind.UNREACHABLE, FailureKind.CONNECTION_LO
 """Failures that suggest the node has crashed. Its replica learns of a failover before the slot table does."""
 
 _REJECTION_CODES: Final = frozenset(
-    {"BUSY", "EXECABORT", "MISCONF", "NOAUTH", "NOPERM", "NOREPLICAS", "OOM", "READONLY", "WRONGPASS"}
+    {
+        "BUSY",
+        "DENIED",
+        "EXECABORT",
+        "MISCONF",
+        "NOAUTH",
+        "NOPERM",
+        "NOREPLICAS",
+        "OOM",
+        "READONLY",
+        "WRONGPASS",
+    }
 )
 """The errors that are not retried, and with which a node refuses to execute a command."""
 

@@ -45,6 +45,7 @@ persistence:
   labels: {}
 
 auth:
+  # If false, every client that can connect has full access, unless tls.requireClientCertificate is set.
   enabled: true
   # ACL users and their permissions. A user without a password gets a random one, stored in the Secret named after the release.
   aclUsers:

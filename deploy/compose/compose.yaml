@@ -9,8 +9,8 @@ services:
     build:
       context: ../..
       dockerfile: deploy/compose/Dockerfile
-    command: --nodes 6 --replicas 1 --cache 1gb --redis-port 6379 --cache-port 6380
-    # The cluster has no password, so only this machine may connect.
+    command: --nodes 6 --replicas 1 --cache 1gb --redis-port 6379 --cache-port 6380 --protected-mode no
+    # Published ports count as another machine, so protected mode is off. Publish them only on loopback, or set a password.
     ports:
       - "127.0.0.1:6379:6379"
       - "127.0.0.1:6380:6380"

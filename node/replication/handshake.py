@@ -18,7 +18,7 @@ NO_REPLICATION_ID = "?"
 
 
 # Replies to an unauthenticated PING that show that the server is up but requires authentication.
-_AUTH_REQUIRED_ERRORS = ("-NOAUTH", "-NOPERM", "-ERR operation not permitted")
+_AUTH_REQUIRED_ERRORS = ("-DENIED", "-NOAUTH", "-NOPERM", "-ERR operation not permitted")
 _MISCONF_ERROR = "-MISCONF"
 """The reply of a server that rejects writes because its disk is full. That makes replicating its data more
 urgent, so the handshake continues.

@@ -16,7 +16,6 @@ from pycluster.supervisor.changes.checks.ports import (
     check_bus_port,
     check_http_ports,
     check_ports,
-    check_protected_mode,
 )
 from pycluster.supervisor.changes.checks.settings_validation import (
     MAXCLIENTS,
@@ -74,7 +73,6 @@ def check_config(plan: Plan) -> None:
     if plan.seen.config is None or options.cache or options.port_settings or options.opened_shard_ports:
         check_maxmemory_share(config)
     check_announced_port(plan.seen.config, config)
-    check_protected_mode(plan.seen.config, config)
 
 
 def check_host(directory: ClusterDirectory, plan: Plan) -> list[str]:

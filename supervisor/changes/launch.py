@@ -26,6 +26,7 @@ from pycluster.supervisor.changes.persistence_upgrade import FIRST_RELEASE, with
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.secrets import without_weak_secrets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
+from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK
 from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.confirmation import print_notes
 from pycluster.supervisor.diagnostics.versions import running_versions
@@ -37,6 +38,7 @@ from pycluster.supervisor.directory.bus_state import (
 )
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.migrations.compression import migrate_compression
+from pycluster.supervisor.directory.migrations.protected_mode import migrate_protected_mode
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.start_file import store_last_start
@@ -128,6 +130,8 @@ def _create(claim: DirectoryClaim) -> DirectoryClaim:
     else:
         cluster_map, config = joiner.join(config)
         config = config.with_cluster_wide_settings(cluster_map.settings)
+        if PROTECTED_DEFAULT_MARK not in config.defaulted:
+            config = migrate_protected_mode(directory, config, before=config)
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
     store_last_start(directory, claim.plan.record)
     origin = "joined; this host's files are in" if joiner else "created in"
@@ -149,10 +153,7 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
         directory.write_config(before)
         names = join_truncated([each.name for each in missing])
         print_notes([f"cluster.json was out of date; added the nodes that joined since: {names}"])
-    versions = running_versions(directory, before).values() if before.has_shard_defaults else ()
-    if any(each and is_outdated(each, FIRST_RELEASE) for each in versions):
-        before, config = without_shard_defaults(before), without_shard_defaults(config)
-        directory.write_config(before)
+    before, config = _with_current_defaults(directory, before, config)
     config = without_weak_secrets(directory, before, config, takes_guests=plan.options.hosts.takes_guests)
     if plan.record != plan.seen.last_start:
         # The record precedes the config, so that a crash cannot leave a change on this host only.
@@ -174,6 +175,21 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
     if adoption.running_nodes(directory, config):
         detail = "; running nodes were adopted"
     return attrs.evolve(claim, origin=f"loaded from {directory.path}{detail}")
+
+
+def _with_current_defaults(
+    directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig
+) -> tuple[ClusterConfig, ClusterConfig]:
+    """Adapt both configs if release 0.9.0 has run the host last, even by a rollback. Stores `before`."""
+    stored, versions = before, running_versions(directory, before).values()
+    is_outdated_running = any(each and is_outdated(each, FIRST_RELEASE) for each in versions)
+    if is_outdated_running and before.has_shard_defaults:
+        before, config = without_shard_defaults(before), without_shard_defaults(config)
+    if is_outdated_running or PROTECTED_DEFAULT_MARK not in before.defaulted:
+        before, config = (migrate_protected_mode(directory, each, before=stored) for each in (before, config))
+    if before != stored:
+        directory.write_config(before)
+    return before, config
 
 
 def _store_record(directory: ClusterDirectory, plan: Plan) -> None:

@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable
 
 from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
 from pycluster.node.settings.layers import Resolved, Source
+from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK
 from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 
 SHARD_DEFAULTS_MARK = "shard-defaults"
@@ -38,7 +39,7 @@ def with_port_marks(defaulted: Iterable[str], marks: Iterable[str]) -> tuple[str
 
 def inherited_marks(defaulted: Iterable[str]) -> tuple[str, ...]:
     """Return the names that a joining host copies. Its nodes are empty, so they need no save points."""
-    shared = ("save", STOP_WRITES_SETTING, SHARD_DEFAULTS_MARK)
+    shared = ("save", STOP_WRITES_SETTING, SHARD_DEFAULTS_MARK, PROTECTED_DEFAULT_MARK)
     return tuple(name for name in defaulted if name in shared or name.endswith(" appendonly"))
 
 

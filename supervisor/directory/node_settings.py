@@ -19,6 +19,7 @@ from pycluster.supervisor.configuration.memory import (
     parse_size,
     safe_cache_bytes,
 )
+from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK, PROTECTED_MODE
 from pycluster.supervisor.configuration.persistence_defaults import (
     aof_mark,
     awaits_disk_space,
@@ -34,6 +35,13 @@ from pycluster.supervisor.errors import InputError
 lazy from pycluster.node.settings.override_file import read_overrides
 
 _MIB = 1 << 20
+
+
+def host_settings(config: ClusterConfig) -> Resolved:
+    """Return the settings that all nodes of a host have in common, with the default of protected mode."""
+    if PROTECTED_DEFAULT_MARK in config.defaulted and PROTECTED_MODE not in config.settings:
+        return config.resolved.overridden(Source.DEFAULT, {PROTECTED_MODE: "yes"})
+    return config.resolved
 
 
 def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
@@ -82,7 +90,7 @@ def _stated_settings(config: ClusterConfig, plain_port: int, share: str) -> Reso
 
 def _configured_settings(config: ClusterConfig, plain_port: int, cache_share: str) -> Resolved:
     return resolve_shard(
-        config.resolved,
+        host_settings(config),
         cache_share=cache_share,
         is_plain=bool(plain_port),
         is_memcached_only=plain_port in config.port_numbers("memcached"),

@@ -53,4 +53,5 @@ def as_user[F](credentials: Credentials | None, query: Query[F]) -> Query[F | No
 
 def is_auth_error(reply: object) -> bool:
     """True if a reply is an authentication or ACL error."""
-    return isinstance(reply, hiredis.ReplyError) and str(reply).startswith(("NOAUTH", "NOPERM", "WRONGPASS"))
+    codes = ("DENIED", "NOAUTH", "NOPERM", "WRONGPASS")
+    return isinstance(reply, hiredis.ReplyError) and str(reply).startswith(codes)

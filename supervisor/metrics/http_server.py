@@ -9,6 +9,7 @@ import h11
 import trio
 
 from pycluster.runtime.limited_log import LimitedLog
+from pycluster.supervisor.metrics.outsiders import Peer
 
 log = logging.getLogger(__name__)
 
@@ -23,11 +24,11 @@ SEND_TIMEOUT_S = 10.0
 
 @attrs.frozen(kw_only=True)
 class Request:
-    """An HTTP request, with lowercase header names. `is_local` is True if it comes from this machine."""
+    """An HTTP request, with lowercase header names."""
 
     path: str
     headers: Mapping[str, str]
-    is_local: bool
+    peer: Peer
 
 
 @attrs.frozen(kw_only=True)
@@ -59,7 +60,7 @@ class HttpServer:
         self._connections: list[trio.CancelScope] = []
         self._limited_log = LimitedLog(log)
 
-    async def serve(self, stream: trio.abc.Stream, *, is_local: bool) -> None:
+    async def serve(self, stream: trio.abc.Stream, peer: Peer) -> None:
         """Serve one connection until the client disconnects or the connection is dropped."""
         while len(self._connections) >= CONNECTIONS_MAX:
             self._connections.pop(0).cancel()
@@ -67,7 +68,7 @@ class HttpServer:
             self._connections.append(scope)
             connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
             try:
-                while await self._handle_next_request(stream, connection, is_local=is_local):
+                while await self._handle_next_request(stream, connection, peer):
                     connection.start_next_cycle()
             except trio.BrokenResourceError:
                 log.debug("an HTTP client disconnected")
@@ -78,7 +79,7 @@ class HttpServer:
                     self._connections.remove(scope)
 
     async def _handle_next_request(
-        self, stream: trio.abc.Stream, connection: h11.Connection, *, is_local: bool
+        self, stream: trio.abc.Stream, connection: h11.Connection, peer: Peer
     ) -> bool:
         """Read one request and send its response. Return True if the connection can be reused."""
         with_body = True
@@ -92,7 +93,7 @@ class HttpServer:
                     HTTPStatus.BAD_REQUEST, "a request must not have a body"
                 )
             elif head.method in (b"GET", b"HEAD"):
-                response = await self._response_to(_to_request(head, is_local=is_local))
+                response = await self._response_to(_to_request(head, peer))
             else:
                 response = Response(status=HTTPStatus.METHOD_NOT_ALLOWED, headers={"Allow": "GET, HEAD"})
         except h11.RemoteProtocolError as exc:
@@ -134,11 +135,11 @@ async def _read_head(stream: trio.abc.Stream, connection: h11.Connection) -> h11
     return None
 
 
-def _to_request(head: h11.Request, *, is_local: bool) -> Request:
+def _to_request(head: h11.Request, peer: Peer) -> Request:
     return Request(
         path=head.target.decode("latin-1").partition("?")[0],
         headers={name.decode("ascii"): value.decode("latin-1") for name, value in head.headers},
-        is_local=is_local,
+        peer=peer,
     )
 
 

@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from pycluster.runtime.bind import is_loopback
 from pycluster.runtime.certificates import CertificateError, TlsFiles
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.http_server import HttpServer, Request, Response
+from pycluster.supervisor.metrics.outsiders import identify
 
 log = logging.getLogger(__name__)
 
@@ -42,12 +42,13 @@ class HttpListener:
         """Serve one connection."""
         async with stream:
             try:
-                is_local = _is_local(stream.socket)
                 with trio.fail_after(HANDSHAKE_TIMEOUT_S):
                     first_byte = await stream.socket.recv(1, socket.MSG_PEEK)
                     tls_stream = await self._start_tls(stream) if first_byte == TLS_FIRST_BYTE else None
-                if tls_stream is not None or is_local or not self._needs_tls:
-                    await self._server.serve(tls_stream or stream, is_local=is_local)
+                has_certificate = tls_stream is not None and bool(tls_stream.getpeercert())
+                peer = identify(stream.socket, self._config().settings, has_certificate=has_certificate)
+                if tls_stream is not None or peer.is_local or not self._needs_tls:
+                    await self._server.serve(tls_stream or stream, peer)
             except trio.TooSlowError:
                 # Browsers open connections speculatively.
                 log.debug("closed an idle connection")
@@ -59,7 +60,7 @@ class HttpListener:
         settings = self._config().settings
         return bool(settings.get("tls-cert-file")) and settings.get("tls-required", "yes") == "yes"
 
-    async def _start_tls(self, stream: trio.SocketStream) -> trio.abc.Stream:
+    async def _start_tls(self, stream: trio.SocketStream) -> trio.SSLStream[trio.SocketStream]:
         settings = self._config().settings
         files = TlsFiles.of(settings)
         if files is None:
@@ -75,9 +76,3 @@ class HttpListener:
         tls_stream = trio.SSLStream(stream, self._tls[1], server_side=True, https_compatible=True)
         await tls_stream.do_handshake()
         return tls_stream
-
-
-def _is_local(connection: trio.socket.SocketType) -> bool:
-    """True if both ends of the connection are on this machine."""
-    local_address, peer_address = connection.getsockname()[0], connection.getpeername()[0]
-    return local_address == peer_address or is_loopback(peer_address)

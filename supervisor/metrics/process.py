@@ -151,17 +151,13 @@ class MetricsHandler:
     async def respond(self, request: Request) -> Response:
         """Handle one request."""
         if request.path == "/ready":
-            return await self._respond_ready(is_local=request.is_local)
+            return await self._respond_ready(is_local=request.peer.is_local)
         if request.path not in ("/", "/metrics"):
             return Response(status=HTTPStatus.NOT_FOUND, body=b"not found: use /metrics or /ready\n")
         authorization = request.headers.get("authorization", "")
-        match await self.auth.authorize(authorization, is_local=request.is_local):
-            case AuthResult.DENIED:
-                return Response(
-                    status=HTTPStatus.UNAUTHORIZED,
-                    body=b"log in with the name and password of a user who may run INFO\n",
-                    headers={"WWW-Authenticate": 'Basic realm="pycluster"'},
-                )
+        match result := await self.auth.authorize(authorization, request.peer):
+            case AuthResult.DENIED | AuthResult.PROTECTED:
+                return result.refusal()
             case AuthResult.UNKNOWN:
                 return Response(body=self._outage_page(), content_type=CONTENT_TYPE)
         if request.path == "/":

@@ -71,9 +71,3 @@ def test_one_announced_port_for_several_nodes_is_refused(command_line: CommandLi
     done = command_line.run("up", "--detach", *layout, "--cluster-announce-port", str(free_port()))
     assert done.returncode == 2
     assert "2 nodes would announce the same port" in done.stderr
-
-
-def test_protected_mode_that_would_reject_the_supervisor_is_refused(command_line: CommandLine) -> None:
-    done = command_line.run("up", "--detach", "--bind", "192.0.2.1", "--protected-mode", "yes")
-    assert done.returncode == 2
-    assert "set a password with --requirepass-file" in done.stderr

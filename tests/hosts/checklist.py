@@ -52,6 +52,8 @@ class Setup:
             options.append("--tls")
         if self.password and not any(each.startswith("--requirepass") for each in args):
             options += ["--requirepass", self.password]
+        if not self.password and "--protected-mode" not in args:
+            options += ["--protected-mode", "no"]
         return options
 
     def login(self, *, is_admin: bool = False) -> dict[str, Any]:

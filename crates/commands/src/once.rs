@@ -168,7 +168,7 @@ pub(super) fn apply_message(call: &mut Call<'_>, message: &[u8]) -> bool {
 /// ONCE RETRIED: declares that it may have been executed by a primary whose writes were lost.
 fn once(call: &mut Call<'_>) -> CommandResult {
     if call.is_unauthenticated() {
-        return Err(CommandError::NO_AUTH);
+        return Err(call.server.access.refusal(call.session, CommandError::NO_AUTH));
     }
     let notices = [("REROUTED", SessionFlags::REROUTED_TOKEN), ("RETRIED", SessionFlags::RETRIED_TOKEN)];
     if let Some((_, flag)) =

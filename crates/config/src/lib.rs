@@ -11,6 +11,7 @@ mod output_limits;
 mod packed;
 mod percentiles;
 mod persistence_default;
+mod protected_mode;
 mod replication;
 mod save_points;
 mod table;
@@ -96,7 +97,7 @@ pub struct Config {
     pub unixsocket: String,
     pub(crate) unixsocketgroup: String,
     pub(crate) unixsocketperm: u32,
-    /// If no password is set, accept only local clients.
+    /// See [`Config::needs_credentials`].
     pub protected_mode: bool,
     /// The data directory. Defaults to the working directory at startup.
     pub dir: String,

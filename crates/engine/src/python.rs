@@ -5,6 +5,7 @@ mod control_request;
 mod descriptors;
 mod error;
 mod export;
+mod peer_user;
 mod proxy;
 mod pubsub;
 mod rdb;
@@ -603,6 +604,7 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(descriptors::node_clients_max, module)?)?;
     module.add_function(wrap_pyfunction!(descriptors::node_file_limit, module)?)?;
     module.add_function(wrap_pyfunction!(descriptors::relay_clients_max, module)?)?;
+    module.add_function(wrap_pyfunction!(peer_user::is_tcp_peer_owner, module)?)?;
     module.add_function(wrap_pyfunction!(has_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(take_log_lines, module)?)?;
     module.add_function(wrap_pyfunction!(settings::settings, module)?)?;

@@ -15,6 +15,9 @@ pub const DEFAULT_USER: &[u8] = b"default";
 /// have it.
 pub const INTERNAL_USER: &[u8] = b"internal connection";
 
+/// The option in a proxy's handshake for a link whose clients are subject to protected mode.
+pub const NEEDS_CREDENTIALS_OPTION: &str = "needs-credentials";
+
 const NONCE_BYTES: usize = 32;
 const NONCE_HEX_LEN: usize = 2 * NONCE_BYTES;
 
@@ -93,7 +96,7 @@ impl Challenge {
 /// Returns the token that a relay presents when it forwards clients to an incarnation. Returns an empty
 /// string if there is no secret. `bus/plain/relay.py` computes the same token.
 ///
-/// An eavesdropper who learns the token gains only an ordinary client's rights, plus the ability to choose
+/// An eavesdropper who learns the token gains only a local client's rights, plus the ability to choose
 /// the reported address.
 pub fn relay_token(secret: &[u8], run_id: &str) -> String {
     sign(secret, &[b"pycluster relay to run ", run_id.as_bytes()])

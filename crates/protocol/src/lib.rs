@@ -26,7 +26,9 @@ pub use arguments::{parse_cursor, validate_library_info, validate_name};
 pub use databases::{destination_database, selected_database};
 pub use error::{CommandError, error_code};
 pub use flags::{CATEGORY_NAMES, Category, FLAG_NAMES, Flags};
-pub use internal_login::{Challenge, DEFAULT_USER, INTERNAL_USER, proxy_token, relay_token};
+pub use internal_login::{
+    Challenge, DEFAULT_USER, INTERNAL_USER, NEEDS_CREDENTIALS_OPTION, proxy_token, relay_token,
+};
 pub use key_spec::{BeginSearch, FindKeys, KEY_FLAG_NAMES, KeyFinder, KeyFlags, KeySpec};
 pub use keys::{FirstKey, InvalidKeysError, first_key_position, for_each_key, keys_and_flags};
 pub use registry::{Entry, Registry};

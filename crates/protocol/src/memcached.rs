@@ -6,7 +6,7 @@ use base64ct::{Base64, Encoding};
 use pycluster_resp::Args;
 use pycluster_resp::memcached_binary::{Header, HeaderError, Operation, Status};
 
-use super::{Entry, Flags, Registry};
+use super::{CommandError, Entry, Flags, Registry};
 
 /// The metadata of a memcached command.
 pub struct VerbSpec {
@@ -175,6 +175,14 @@ pub fn parse_sasl_plain<'a>(header: &Header, args: Args<'a>) -> Result<(&'a [u8]
             Err(Status::AuthContinue)
         }
         _ => Err(Status::AuthFailure),
+    }
+}
+
+/// Returns the error for a text request that is no login, from a client that must log in.
+pub fn text_login_error(args: Args<'_>) -> CommandError {
+    match args.get(0) {
+        b"set" => CommandError::from_static("CLIENT_ERROR bad authentication token format"),
+        _ => CommandError::NO_AUTH,
     }
 }
 

@@ -23,16 +23,15 @@ pub(crate) enum HandshakeResponse {
     Refused,
 }
 
-/// Encodes the handshake command that identifies the client. A loopback address is meaningless on another
-/// host, so it is sent as `-`, and the primary reports the relay's host instead. For a memcached client,
+/// Encodes the handshake command that identifies the client. `client` is `None` for a client on this machine, which
+/// protected mode admits. It is sent as `-`, and the primary reports the relay's host instead. For a memcached client,
 /// `memcached_port` is the port that the client connected to.
 pub(crate) fn encode_handshake(
     client: Option<SocketAddr>,
     token: &str,
     memcached_port: Option<u16>,
 ) -> Vec<u8> {
-    let remote = client.filter(|address| !address.ip().to_canonical().is_loopback());
-    let address = remote.map_or_else(|| "-".to_owned(), |address| address.to_string());
+    let address = client.map_or_else(|| "-".to_owned(), |address| address.to_string());
     let port = memcached_port.map(|port| port.to_string());
     let args = ["AUTH", "internal connection", "RELAY", &address, token].into_iter().chain(port.as_deref());
     let args: Vec<&str> = args.collect();
@@ -92,9 +91,7 @@ mod tests {
             memcached.starts_with("*6\r\n") && memcached.ends_with("$2\r\nab\r\n$5\r\n11211\r\n"),
             "{memcached}"
         );
-        for local in ["127.0.0.1:5", "[::1]:5", "[::ffff:127.0.0.1]:5", ""] {
-            assert!(from(local).contains("$1\r\n-\r\n"), "{local}");
-        }
+        assert!(from("").contains("$1\r\n-\r\n"));
     }
 
     #[test]

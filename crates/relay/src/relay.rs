@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use pycluster_resp::Protocol;
 use pycluster_system::descriptors::{Accepted, Acceptor, Budget, Role};
-use pycluster_system::sockets::{MAX_CLIENTS_ERROR, send_rejection};
+use pycluster_system::sockets::{MAX_CLIENTS_ERROR, is_from_this_machine, send_rejection};
 use pycluster_system::tcp_liveness::{CHECK_INTERVAL, set_node_timeout};
 use rustix::net::{RecvFlags, SocketAddrUnix, getpeername, getsockname, recv};
 
@@ -216,8 +216,14 @@ impl<'a> Relay<'a> {
             match self.acceptor.accept(listener, refuse) {
                 Accepted::Socket(socket) if self.pairs.len() as u64 >= pairs_max => refuse(&socket),
                 Accepted::Socket(socket) => {
-                    let address = getpeername(&socket).ok().flatten();
-                    let address = address.and_then(|address| SocketAddr::try_from(address).ok());
+                    let peer = getpeername(&socket).ok().flatten();
+                    let address = peer.and_then(|address| SocketAddr::try_from(address).ok());
+                    let address = match address {
+                        _ if is_from_this_machine(&socket) => None,
+                        // The client has reset the connection. Without an address, its input would count as local.
+                        None => continue,
+                        remote => remote,
+                    };
                     let pair = self.pairs.add(ConnectionPair::new(socket, address, port, now));
                     let client = &self.pairs.get(pair).expect("the pair was just added").client;
                     if self.poll.register(&client.socket, Source::Client(pair)).is_err() {

@@ -5,6 +5,7 @@ pub mod clock;
 pub mod descriptors;
 pub mod heap;
 pub mod log_lines;
+pub mod peer_user;
 pub mod scheduling;
 pub mod sockets;
 pub mod spare_memory;

@@ -9,9 +9,10 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, sockopt};
 
 pub const MAX_CLIENTS_ERROR: &str = "ERR max number of clients reached";
-pub const PROTECTED_MODE_ERROR: &str = "DENIED protected mode is on and no password is set, so only clients on this host are served. Set a \
-     password (requirepass), or turn protected mode off (protected-mode no) if all clients that can \
-     connect are trusted.";
+pub const PROTECTED_MODE_ERROR: &str = "DENIED protected mode is on and no password is set. A client on another machine \
+     needs a certificate, or a user that has a password. If certificates are required, so does another system user, \
+     unless --unixsocketperm admits it. Set a password (--requirepass), or pass --protected-mode no if all clients \
+     that can connect are trusted.";
 
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
@@ -71,6 +72,11 @@ pub fn is_from_this_machine(socket: &OwnedFd) -> bool {
     let ip = |address: net::SocketAddrAny| Some(SocketAddr::try_from(address).ok()?.ip().to_canonical());
     let local = net::getsockname(socket).ok().and_then(ip);
     is_local(socket) || (local.is_some() && local == net::getpeername(socket).ok().flatten().and_then(ip))
+}
+
+/// Returns whether the socket is a Unix socket.
+pub fn is_unix(socket: &OwnedFd) -> bool {
+    net::getsockname(socket).is_ok_and(|local| local.address_family() == AddressFamily::UNIX)
 }
 
 fn is_local_address(peer: net::SocketAddrAny) -> bool {

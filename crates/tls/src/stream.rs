@@ -99,6 +99,11 @@ impl TlsStream {
         }
     }
 
+    /// Returns whether the handshake has completed with a verified certificate of the peer.
+    pub fn has_peer_certificate(&self) -> bool {
+        !self.is_handshaking() && self.connection.peer_certificates().is_some_and(|chain| !chain.is_empty())
+    }
+
     /// Returns the TLS error caused by the peer's input, if any.
     pub fn error(&self) -> Option<String> {
         self.error.as_ref().map(ToString::to_string)

@@ -137,6 +137,9 @@ pycluster.conf: |
   tls-ca-cert-file /tls/{{ .Values.tls.caPublicKey }}
   tls-auth-clients {{ ternary "yes" "no" .Values.tls.requireClientCertificate }}
   {{- end }}
+  {{- if not (or .Values.auth.enabled (and .Values.tls.enabled .Values.tls.requireClientCertificate)) }}
+  protected-mode no
+  {{- end }}
   {{- .Values.extraConfig | nindent 2 }}
 users.json: |
   {{- $users := list }}

@@ -9,16 +9,21 @@ from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.runtime.user_lines import DEFAULT_USER, USER_SETTING_PREFIX, user_name
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.open_users import (
+    PROTECTED_MODE,
     acl_lines,
+    exposed_users,
     external_addresses,
+    is_protected,
     open_access_warning,
     passwordless_users,
+    requires_client_certificates,
+    restricts_system_users,
 )
 from pycluster.supervisor.configuration.settings import hash_passwords
 from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.node_settings import settings_at_startup
+from pycluster.supervisor.directory.node_settings import host_settings, settings_at_startup
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, reply_to_dict
 from pycluster.supervisor.wording import join_truncated, join_with_and
@@ -48,7 +53,7 @@ def password_warnings(config: ClusterConfig, options: Mapping[str, str]) -> list
 def memcached_auth_notes(config: ClusterConfig) -> list[str]:
     """Return a note on how memcached clients authenticate, if they have to."""
     ports = [str(each.number) for each in config.open_ports if each.kind == "memcached"]
-    if not ports or DEFAULT_USER in passwordless_users({**config.settings, "protected-mode": "no"}):
+    if not ports or DEFAULT_USER in passwordless_users(config.settings):
         return []
     return [
         f"memcached clients on {join_with_and(ports)} must authenticate: binary clients with SASL, and "
@@ -62,25 +67,43 @@ def exposure_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
     return [*open_user_warnings(directory, config), *weak_secret_warnings(config)]
 
 
+def protected_mode_notes(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return a note if the nodes listen on a network, but refuse its clients."""
+    settings = host_settings(config).values
+    is_refusing = is_protected(settings) and DEFAULT_USER in passwordless_users(settings)
+    if not (is_refusing and external_addresses(config.bind)) or requires_client_certificates(settings):
+        return []
+    return [
+        "protected mode refuses clients from other machines until you set a password with "
+        f"{_set_password_command(directory, config)}; if they are all trusted, pass --{PROTECTED_MODE} no"
+    ]
+
+
 def open_user_warnings(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Return warnings if other machines can open the nodes or the console without a password. Blocks."""
+    """Return warnings if other machines or system users need no password or certificate. Blocks."""
     nodes = external_addresses(config.bind)
     console = external_addresses(config.console_bind) if config.console_port and config.console_bind else []
-    if not (nodes or console) or not config.nodes or _requires_client_certificate(config):
+    has_certificates = requires_client_certificates(config.settings)
+    is_reachable = restricts_system_users(config.settings) if has_certificates else nodes or console
+    if not (is_reachable and config.nodes):
         return []
-    users, set_password = _passwordless_users(directory, config), _set_password_command(directory, config)
+    users, set_password = _exposed_users(directory, config), _set_password_command(directory, config)
+    protect = format_command(f"config set {PROTECTED_MODE} yes", directory.path)
+    reason = f"protected mode is off (turn it on with `{protect}`), so " if DEFAULT_USER in users else ""
+    if has_certificates:
+        return [f"{reason}every system user of this host can connect without a certificate"] if reason else []
     notes = []
     if nodes and (note := open_access_warning(nodes, users, set_password)):
-        notes.append(note)
+        notes.append(reason + note)
     if console and users:
         remedy = f"require a password for {join_truncated(users)}"
         if users == [DEFAULT_USER]:
             remedy = f"set a password with {set_password}"
         loopback = format_command(f"up --console-port {config.console_port}", directory.path)
         notes.append(
-            f"the console at {join_truncated(console)} port {config.console_port} needs no password, "
-            f"and can show key names and command arguments: {remedy}, or bind it to loopback with "
-            f"`{loopback}`"
+            f"{'' if notes else reason}the console at {join_truncated(console)} port {config.console_port} "
+            f"needs no password, and can show key names and command arguments: {remedy}, or bind it to "
+            f"loopback with `{loopback}`"
         )
     return notes
 
@@ -97,28 +120,25 @@ def _set_password_command(directory: ClusterDirectory, config: ClusterConfig) ->
     return f"`{format_command('up', directory.path)} --requirepass-file FILE`"
 
 
-def _requires_client_certificate(config: ClusterConfig) -> bool:
-    settings = config.settings
-    requires_tls = bool(settings.get("tls-cert-file")) and settings.get("tls-required") != "no"
-    return requires_tls and settings.get("tls-auth-clients", "yes") == "yes"
-
-
-def _passwordless_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
-    """Return the users without a password, according to a running node or, failing that, the settings."""
+def _exposed_users(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
+    """Return `exposed_users` according to a running node or, failing that, the settings."""
     running = next((plan for plan in config.nodes if adoption.running_node(directory, plan)), None)
     if running is not None:
         try:
-            settings, users = execute(
-                Target.for_local_node(config, running), [("CONFIG", "GET", "protected-mode"), ("ACL", "LIST")]
+            reply, users = execute(
+                Target.for_local_node(config, running), [("CONFIG", "GET", PROTECTED_MODE), ("ACL", "LIST")]
             )
         except OSError:
             pass
         else:
-            is_protected = reply_to_dict(settings).get("protected-mode") == "yes"
             lines = [split_on_spaces(str(line)) for line in users] if isinstance(users, list) else []
-            return [] if is_protected else [rules[1] for rules in lines if {"on", "nopass"} <= {*rules[2:]}]
+            passwordless = [rules[1] for rules in lines if {"on", "nopass"} <= {*rules[2:]}]
+            return exposed_users(
+                passwordless, {PROTECTED_MODE: str(reply_to_dict(reply).get(PROTECTED_MODE))}
+            )
 
+    settings = host_settings(config).values
     # The node itself reports errors in its saved settings when it starts.
     with suppress(ConfigFileError, OSError):
-        return passwordless_users(settings_at_startup(directory, config, config.nodes[0]).values)
-    return passwordless_users(config.settings)
+        settings = settings_at_startup(directory, config, config.nodes[0]).values
+    return exposed_users(passwordless_users(settings), settings)

@@ -12,13 +12,9 @@ from pycluster.runtime import clock
 from pycluster.runtime.bind import (
     ADDRESS_UNAVAILABLE_ERRNOS,
     PORT_MAX,
-    connect_host,
-    is_loopback,
     resolve_bind,
 )
-from pycluster.runtime.user_lines import DEFAULT_USER
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.configuration.open_users import passwordless_users
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.port_owner import port_owner_suffix
@@ -226,24 +222,3 @@ def check_announced_port(before: ClusterConfig | None, after: ClusterConfig) -> 
             f"--{name} {port}: {count} nodes would announce the same port; set it to 0, and publish each "
             "node's port under its own number"
         )
-
-
-def check_protected_mode(before: ClusterConfig | None, after: ClusterConfig) -> None:
-    """Raise `InputError` if a change makes the nodes reject their own supervisor."""
-    if _rejects_supervisor(after) and not (before and _rejects_supervisor(before)):
-        raise InputError(
-            f"protected mode without a password rejects every connection to {after.host}, including the "
-            "cluster's own; set a password with --requirepass-file, or pass --protected-mode no"
-        )
-
-
-def _rejects_supervisor(config: ClusterConfig) -> bool:
-    if config.settings.get("protected-mode", "").lower() != "yes":
-        return False
-    if DEFAULT_USER not in passwordless_users({**config.settings, "protected-mode": "no"}):
-        return False
-    try:
-        return not any(map(is_loopback, resolve_bind(connect_host(config.host))))
-    except OSError:
-        # `check_ports` reports a name that cannot be resolved.
-        return False

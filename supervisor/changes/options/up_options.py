@@ -23,6 +23,7 @@ from pycluster.supervisor.changes.options.placement_options import (
 )
 from pycluster.supervisor.changes.options.port_requests import apply_ports
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
+from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK
 from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK
 from pycluster.supervisor.configuration.ports import Port, PortKind
 from pycluster.supervisor.configuration.supplies import Supplies
@@ -135,7 +136,7 @@ class UpOptions:
         config = self.with_ports(self._with_memory_settings(config), supplies, is_placed=awaits_hosts)
         config = self.hosts.applied_to(config, supplies)
         config = with_recorded_stores(
-            attrs.evolve(config, defaulted=(*config.defaulted, SHARD_DEFAULTS_MARK))
+            attrs.evolve(config, defaulted=(*config.defaulted, SHARD_DEFAULTS_MARK, PROTECTED_DEFAULT_MARK))
         )
         return with_http_ports(config, self.metrics_port, self.console)
 

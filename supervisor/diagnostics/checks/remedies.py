@@ -40,7 +40,7 @@ def remote_host_remedy(host: str, command: str) -> Remedy:
 def redis_cli_command(settings: Mapping[str, str]) -> str:
     """`redis-cli` with the login and TLS options that nodes with these settings require."""
     args = ["redis-cli"]
-    if DEFAULT_USER not in passwordless_users({**settings, "protected-mode": "no"}):
+    if DEFAULT_USER not in passwordless_users(settings):
         args.append("--askpass")
     if (files := client_files(settings)) is not None:
         args += ["--tls", *(arg for name, path in files.items() for arg in (f"--{name}", path))]

@@ -42,7 +42,8 @@ class ClusterMonitor:
     def __init__(self, directory: ClusterDirectory, findings: FindingsCache) -> None:
         self._findings = findings
         self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
-        self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=False)
+        # The member login passes the protected mode of other hosts. Each query then resets the user.
+        self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=True)
         self._usage_lock = trio.Lock()
         self._timeline = Timeline()
         self._last_point_sample: Sample[NodeInfo] | None = None

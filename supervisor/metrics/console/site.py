@@ -58,11 +58,9 @@ class ConsoleSite:
         if request.path not in ("/", "/data", "/usage"):
             return Response(body=b"not found: the console is at /\n", status=HTTPStatus.NOT_FOUND)
         authorization = request.headers.get("authorization", "")
-        match await self._auth.authorize(authorization, is_local=request.is_local):
-            case AuthResult.DENIED:
-                text = b"log in with the name and password of a user who may run INFO\n"
-                login = {"WWW-Authenticate": 'Basic realm="pycluster", charset="UTF-8"'}
-                return Response(body=text, status=HTTPStatus.UNAUTHORIZED, headers=login)
+        match result := await self._auth.authorize(authorization, request.peer):
+            case AuthResult.DENIED | AuthResult.PROTECTED:
+                return result.refusal()
             case AuthResult.UNKNOWN:
                 text = (
                     b"Cannot check your credentials, because no node is responding. Run `pycluster "

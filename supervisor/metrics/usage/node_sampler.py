@@ -61,7 +61,7 @@ class NodeSampler:
 
     def __init__(self, target: Target, credentials: Credentials | None) -> None:
         self.target, self._credentials = target, credentials
-        self._connection = NodeConnection(attrs.evolve(target, secret="") if credentials else target)
+        self._connection = NodeConnection(target)
         self.is_filtered = False
         """Whether any sample so far has omitted keys that the user may not read."""
 

@@ -118,7 +118,15 @@ fn disconnect(
     needs_login: bool,
 ) -> Outcome {
     session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
-    rejection_status(header, needs_login).map_or(Outcome::Done, |status| reject(core, reply, status))
+    match rejection_status(header, needs_login) {
+        Some(Status::AuthFailure) => {
+            let error = core.server.access.refusal(session, CommandError::NO_AUTH);
+            core.server.monitoring.stats.count_error(error.code());
+            reply.error_bytes(error.as_bytes());
+            Outcome::Done
+        }
+        status => status.map_or(Outcome::Done, |status| reject(core, reply, status)),
+    }
 }
 
 /// Counts an error and responds with `status`.

@@ -1,7 +1,7 @@
 //! Logins in memcached's text protocol: `set KEY FLAGS EXPTIME BYTES` with `USER PASSWORD` as its value.
 
-use pycluster_protocol::memcached::{is_noreply, parse_credentials};
-use pycluster_protocol::{CommandError, DEFAULT_USER};
+use pycluster_protocol::DEFAULT_USER;
+use pycluster_protocol::memcached::{is_noreply, parse_credentials, text_login_error};
 use pycluster_resp::{Arg, Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::Session;
@@ -41,13 +41,10 @@ pub(super) fn is_login(core: &Core, args: Args<'_>) -> bool {
 /// Runs a login, which is the only request that an unauthenticated client may send.
 #[cold]
 pub(super) fn log_in(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Args<'_>) -> Outcome {
-    if args.get(0) != b"set" {
-        core.server.monitoring.stats.count_error(CommandError::NO_AUTH.code());
-        reply.error_bytes(CommandError::NO_AUTH.as_bytes());
-        return Outcome::Done;
-    }
-    let Some(credentials) = parse_credentials(args) else {
-        reply.error("CLIENT_ERROR bad authentication token format");
+    let Some(credentials) = parse_credentials(args).filter(|_| args.get(0) == b"set") else {
+        let error = core.server.access.refusal(session, text_login_error(args));
+        core.server.monitoring.stats.count_error(error.code());
+        reply.error_bytes(error.as_bytes());
         return Outcome::Done;
     };
     authenticate(core, session, reply, credentials, |reply| reply.raw(b"STORED\r\n"))

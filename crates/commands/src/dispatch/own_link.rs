@@ -212,7 +212,7 @@ fn end_restore(core: &mut Core, session: &mut Session, reply: &mut Reply) {
     }
     session.flags.remove(SessionFlags::RESTORING);
     if core.server.access.is_unauthenticated(session) {
-        reply.error_bytes(CommandError::NO_AUTH.as_bytes());
+        reply.error_bytes(core.server.access.refusal(session, CommandError::NO_AUTH).as_bytes());
     } else {
         reply.bulk(session.user.name());
     }

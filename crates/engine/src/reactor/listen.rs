@@ -11,7 +11,7 @@ use pycluster_server::Core;
 use pycluster_server::clients::{Admission, Client, ClientKey, Session, SessionFlags, host_of};
 use pycluster_system::descriptors::{Accepted, Budget};
 use pycluster_system::sockets::{
-    MAX_CLIENTS_ERROR, PROTECTED_MODE_ERROR, format_address, is_from_this_machine, is_local, send_rejection,
+    MAX_CLIENTS_ERROR, format_address, is_from_this_machine, is_local, is_unix, send_rejection,
     set_tcp_options, unknown_address,
 };
 use pycluster_tls::{PlaintextPolicy, Transport};
@@ -114,7 +114,7 @@ impl Reactor {
             let memcached = plain.and_then(|plain| plain.memcached_db);
             let protocol = if memcached.is_some() { Protocol::Memcached } else { Protocol::Resp2 };
             let protocol = (!is_tls).then_some(protocol);
-            let refuse = |socket: &OwnedFd| reject_connection(core, socket, MAX_CLIENTS_ERROR, protocol);
+            let refuse = |socket: &OwnedFd| reject_connection(core, socket, protocol);
             let socket = match self.acceptor.accept(listener, refuse) {
                 Accepted::Socket(socket) => socket,
                 Accepted::Nothing => return,
@@ -124,17 +124,17 @@ impl Reactor {
             let is_full = !core.server.has_room_for(Admission::Client);
             let may_be_own = core.server.ownership.is_member && memcached.is_none();
             if is_full && !may_be_own && transport.is_plaintext() {
-                reject_connection(core, &socket, MAX_CLIENTS_ERROR, protocol);
+                reject_connection(core, &socket, protocol);
                 continue;
             }
-            if core.server.is_protected_mode_active() && !is_local(&socket) {
-                reject_connection(core, &socket, PROTECTED_MODE_ERROR, protocol);
-                continue;
-            }
+            let needs_credentials = core.server.config.needs_credentials(&socket);
             core.server.monitoring.stats.connections_received += 1;
             let Some(key) = self.register_client(core, socket) else { continue };
             let Some(client) = core.server.clients.get_mut(key) else { continue };
             client.session.flags.insert(origin);
+            if needs_credentials {
+                core.server.access.set_needs_credentials(&mut client.session, true);
+            }
             if client.session.flags.contains(SessionFlags::UNIX_SOCKET) {
                 // The kernel may grant less. Replicas use a Unix socket only where the granted size is sufficient.
                 let _ = sockopt::set_socket_send_buffer_size(&client.socket, UNIX_SEND_BUFFER_BYTES);
@@ -207,8 +207,7 @@ impl Reactor {
 /// allowed.
 fn initial_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
     let Some(acceptor) = &core.server.tls.acceptor else { return Transport::Plaintext };
-    let local = net::getsockname(socket).ok();
-    if local.is_some_and(|local| local.address_family() == AddressFamily::UNIX) {
+    if is_unix(socket) {
         return Transport::Plaintext;
     }
     let text = if is_tls {
@@ -223,11 +222,11 @@ fn initial_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
     Transport::Unknown { acceptor: Arc::clone(acceptor), plaintext: text }
 }
 
-/// Rejects a connection with an error reply. `protocol` is `None` for a TLS client, which gets no reply.
-fn reject_connection(core: &mut Core, socket: &OwnedFd, reason: &str, protocol: Option<Protocol>) {
+/// Rejects a connection that exceeds the limit. `protocol` is `None` for a TLS client, which gets no reply.
+fn reject_connection(core: &mut Core, socket: &OwnedFd, protocol: Option<Protocol>) {
     core.server.monitoring.stats.connections_received += 1;
     core.server.monitoring.stats.connections_rejected += 1;
-    send_rejection(socket, reason, protocol);
+    send_rejection(socket, MAX_CLIENTS_ERROR, protocol);
 }
 
 fn bind(address: SocketAddr, backlog: i32) -> io::Result<(OwnedFd, SocketAddr)> {

@@ -11,7 +11,7 @@ use pycluster_protocol::proxy_link::{
     CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION, SCRIPT_COMMAND,
     SUBSCRIBER_OPTION,
 };
-use pycluster_protocol::{INTERNAL_USER, proxy_token};
+use pycluster_protocol::{INTERNAL_USER, NEEDS_CREDENTIALS_OPTION, proxy_token};
 use pycluster_resp::Reply;
 use pycluster_resp::frames::FrameScanner;
 use pycluster_system::tcp_liveness::configure_link;
@@ -152,6 +152,9 @@ impl Link {
         if owner.and_then(|client| client.dedicated.as_ref()).is_some_and(|dedicated| dedicated.state.id == 0)
         {
             options += &format!(" {NEW_CLIENT_OPTION}");
+        }
+        if profile.needs_credentials {
+            options += &format!(" {NEEDS_CREDENTIALS_OPTION}");
         }
         let database = profile.database.to_string();
         let mut args = vec![&b"AUTH"[..], INTERNAL_USER, b"PROXY"];

@@ -2,6 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 
+use pycluster_protocol::CommandError;
+use pycluster_system::sockets::PROTECTED_MODE_ERROR;
+
 use super::SharedLink;
 use crate::table::Key;
 
@@ -16,9 +19,17 @@ pub(crate) struct Profile {
     pub is_resp3: bool,
     /// The links carry only the logins of clients, so their user changes and is never relied on.
     pub(crate) is_for_logins: bool,
+    /// Protected mode applies to the clients; see `Config::needs_credentials`.
+    pub(crate) needs_credentials: bool,
 }
 
 impl Profile {
+    /// Returns the profile after RESET, which keeps only the properties of the connection.
+    pub(crate) fn after_reset(&self) -> Self {
+        let (certificate_users, needs_credentials) = (self.certificate_users.clone(), self.needs_credentials);
+        Self { certificate_users, needs_credentials, ..Self::default() }
+    }
+
     /// Returns whether the clients act as a user that can be revoked.
     pub(crate) fn is_authenticated(&self) -> bool {
         self.credentials.is_some() || !self.certificate_users.is_empty()
@@ -35,6 +46,8 @@ pub(crate) struct Pool {
     pub user: RefCell<Option<Vec<u8>>>,
     /// Whether the profile needed no login when a node was last queried, and the time of that query.
     pub access: Cell<Option<(bool, u64)>>,
+    /// The reason for the latest refusal was protected mode, not a password.
+    pub(crate) is_protected: Cell<bool>,
     /// A node has rejected the credentials, so the clients must be disconnected.
     pub(crate) is_revoked: Cell<bool>,
     /// At a Redis port, the clients use only their dedicated links until this time.
@@ -42,6 +55,12 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
+    /// Returns the error for a client that must log in: `usual`, unless protected mode is the reason.
+    #[cold]
+    pub(crate) fn refusal(&self, usual: CommandError) -> CommandError {
+        if self.is_protected.get() { CommandError::from_static(PROTECTED_MODE_ERROR) } else { usual }
+    }
+
     #[inline]
     pub(crate) fn link_to(&self, node: usize, shared: SharedLink) -> Key {
         self.links.borrow().get(link_index(node, shared)).copied().unwrap_or_default()

@@ -2,10 +2,9 @@
 
 use std::ops::Range;
 
-use pycluster_protocol::DEFAULT_USER;
 use pycluster_resp::frames::{error_text, string};
 use pycluster_resp::{Reply, SHARED_BYTES_MIN};
-use pycluster_system::sockets::{PROTECTED_MODE_ERROR, is_local};
+use pycluster_system::sockets::PROTECTED_MODE_ERROR;
 
 use super::Client;
 use super::fan_out::FanOut;
@@ -99,7 +98,10 @@ impl Client {
             Completion::AccessProbe => {
                 let reply = &self.batch.reply(operations.start).to_vec();
                 let output_bytes = self.output.queue.len();
-                match error_text(reply).filter(|error| !error.starts_with(b"NOAUTH")) {
+                // Once protected mode is off, a refused client is disconnected, so that it reconnects.
+                let is_protected = reply.starts_with(b"-DENIED") && backend.settings.config.protected_mode;
+                self.pool.is_protected.set(is_protected);
+                match error_text(reply).filter(|error| !error.starts_with(b"NOAUTH") && !is_protected) {
                     Some(error) => self.reject(error),
                     None => {
                         let is_allowed = error_text(reply).is_none();
@@ -108,7 +110,7 @@ impl Client {
                             self.pool.user.borrow_mut().get_or_insert_with(|| user.to_vec());
                         }
                         self.pool.access.set(Some((is_allowed, backend.now_us())));
-                        self.set_access(backend, is_allowed);
+                        self.set_access(is_allowed);
                     }
                 }
                 // A rejection replaces the reply to a login that accompanied the probe.
@@ -126,16 +128,11 @@ impl Client {
         self.batch.release_replies(operations);
     }
 
-    /// Records whether the client may send commands without logging in, and applies protected mode.
-    pub(super) fn set_access(&mut self, backend: &Backend, is_allowed: bool) {
+    /// Records whether the client may send commands without logging in.
+    pub(super) fn set_access(&mut self, is_allowed: bool) {
         self.access = if is_allowed { super::Access::Granted } else { super::Access::Denied };
-        let is_anonymous = self.pool.user.borrow().as_deref() == Some(DEFAULT_USER)
-            && self.pool.profile.credentials.is_none();
-        if is_allowed
-            && is_anonymous
-            && backend.settings.config.protected_mode
-            && !is_local(&self.connection.socket)
-        {
+        // A node of release 0.9.0 ignores the link's option.
+        if is_allowed && self.pool.profile.needs_credentials && !self.pool.profile.is_authenticated() {
             self.reject(PROTECTED_MODE_ERROR.as_bytes());
         }
     }

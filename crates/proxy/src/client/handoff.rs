@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use super::operation::{Details, Kind, Operation, State};
 use super::schedule::OTHER_EPOCH;
 use super::{Access, Batch, Client, ClientState, Completion, Dedicated, Tracking};
-use crate::backend::{Backend, Token};
+use crate::backend::{Backend, Profile, Token};
 use crate::connection::Connection;
 use crate::handoff::record::{
     ClientRecord, DedicatedRecord, DetailsRecord, LinkIndex, OperationRecord, ProtocolRecord, StateRecord,
@@ -111,7 +111,10 @@ impl Client {
         self.access = if record.is_granted { Access::Granted } else { Access::Unknown };
         (self.is_before_first_request, self.is_logging_in) =
             (record.is_before_first_request, record.is_logging_in);
-        self.pool = backend.pool(record.profile);
+        // The record does not have this property of the socket. A client that was served without a login stays.
+        let is_admitted = record.is_granted && !record.profile.is_authenticated();
+        let needs_credentials = self.pool.profile.needs_credentials && !is_admitted;
+        self.pool = backend.pool(Profile { needs_credentials, ..record.profile });
         (self.needs_input, self.connection.input) = (record.input.is_empty(), record.input);
         self.output = Reply::new(record.protocol.0);
         self.output.raw(&record.output);
@@ -132,6 +135,7 @@ impl Client {
         }
         self.dedicated = record.dedicated.map(|record| {
             let mut dedicated = Dedicated::new(record.state);
+            dedicated.state.profile.needs_credentials = needs_credentials;
             (dedicated.link, dedicated.node_id) = (key_of(record.link), record.node_id);
             (dedicated.is_ready, dedicated.is_tunnel) = (record.is_ready, record.is_tunnel);
             Box::new(dedicated)

@@ -128,6 +128,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(backend: &mut Backend, key: Key, id: u64, connection: Connection) -> Self {
+        let needs_credentials = backend.settings.config.needs_credentials(&connection.socket);
         Self {
             key,
             id,
@@ -140,7 +141,11 @@ impl Client {
             } else {
                 Protocol::Resp2
             }),
-            pool: backend.pool(Profile { database: backend.options.database, ..Profile::default() }),
+            pool: backend.pool(Profile {
+                database: backend.options.database,
+                needs_credentials,
+                ..Profile::default()
+            }),
             access: Access::Unknown,
             batch: Batch::default(),
             schedule: Schedule::default(),
@@ -421,7 +426,7 @@ impl Client {
                 && (!is_dedicated || (*is_allowed && self.is_before_first_request && is_small_request(bytes)))
         };
         match self.pool.access.get().filter(is_usable) {
-            Some((is_allowed, _)) => self.set_access(backend, is_allowed),
+            Some((is_allowed, _)) => self.set_access(is_allowed),
             None => {
                 let first = self.batch.operations.len();
                 // ONCE needs authentication, but no permission.
@@ -436,12 +441,13 @@ impl Client {
         }
     }
 
-    /// Adopts the user names in the client's certificate, after the TLS handshake.
+    /// Adopts the user names in the client's certificate, after the TLS handshake. If certificates name no users, any
+    /// verified certificate satisfies protected mode.
     #[cold]
     fn use_certificate(&mut self, backend: &mut Backend) {
         let field = backend.settings.config.tls.auth_clients_user;
         if let Transport::Tls(stream) = &self.connection.transport
-            && field != UserNameField::Off
+            && stream.has_peer_certificate()
         {
             // A name that contains a space cannot be a user's.
             let names = stream
@@ -449,7 +455,9 @@ impl Client {
                 .into_iter()
                 .filter(|name| !name.is_empty() && !name.contains(' '));
             let certificate_users = names.collect::<Vec<_>>().join(" ");
-            self.set_profile(backend, Profile { certificate_users, ..self.pool.profile.clone() });
+            let needs_credentials = self.pool.profile.needs_credentials && field != UserNameField::Off;
+            let profile = Profile { certificate_users, needs_credentials, ..self.pool.profile.clone() };
+            self.set_profile(backend, profile);
         }
     }
 }

@@ -190,7 +190,7 @@ impl SessionState {
     fn reset(&mut self) {
         let old = std::mem::take(self);
         (self.id, self.library_name, self.library_version) = (old.id, old.library_name, old.library_version);
-        self.profile.certificate_users = old.profile.certificate_users;
+        self.profile = old.profile.after_reset();
         self.modes.extend(old.modes.into_iter().filter(|(mode, _)| mode == "client|capa"));
     }
 }

@@ -21,8 +21,9 @@ pub(super) const VERSION: u32 = 1;
 pub(crate) type LinkIndex = usize;
 
 /// Encodes a struct as its fields. This replaces Borsh's derive macro, so that the format stays in one file.
+/// A field after `without` is not encoded, and is decoded as its default.
 macro_rules! encode_fields {
-    ($name:ident { $($field:ident),+ }) => {
+    ($name:ident { $($field:ident),+ } $(without $omitted:ident)?) => {
         impl BorshSerialize for $name {
             fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
                 $(self.$field.serialize(writer)?;)+
@@ -32,7 +33,7 @@ macro_rules! encode_fields {
 
         impl BorshDeserialize for $name {
             fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
-                Ok(Self { $($field: BorshDeserialize::deserialize_reader(reader)?),+ })
+                Ok(Self { $($field: BorshDeserialize::deserialize_reader(reader)?,)+ $($omitted: Default::default())? })
             }
         }
     };
@@ -232,7 +233,7 @@ record! {
 #[derive(Clone, Copy)]
 pub(crate) struct ProtocolRecord(pub Protocol);
 
-encode_fields!(Profile { credentials, certificate_users, database, is_resp3, is_for_logins });
+encode_fields!(Profile { credentials, certificate_users, database, is_resp3, is_for_logins } without needs_credentials);
 encode_fields!(Blocking { args, timeout_index, is_in_seconds, deadline_us, sent_us, is_shortened });
 encode_fields!(QueuedCommands { commands, bytes, is_aborted });
 encode_fields!(TrackingOptions { redirect, is_broadcast, is_opt_in, is_opt_out, is_no_loop, prefixes });

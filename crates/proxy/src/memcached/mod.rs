@@ -6,14 +6,14 @@ use std::ops::Range;
 
 use pycluster_protocol::memcached::{
     self as verbs, is_allowed_before_login, is_noreply, parse_credentials, parse_sasl_plain,
-    rejection_status, request_key,
+    rejection_status, request_key, text_login_error,
 };
 use pycluster_protocol::proxy_link::{
     BINARY, IS_LOGIN, MEMCACHED_COMMAND, OVERSIZED_BINARY, OVERSIZED_TEXT, TEXT,
 };
 use pycluster_protocol::{CommandError, Entry, Flags};
 use pycluster_resp::frames::{error_text, integer, string};
-use pycluster_resp::memcached_binary::{self, Header, RequestId, Response};
+use pycluster_resp::memcached_binary::{self, Header, RequestId, Response, Status};
 use pycluster_resp::slot::key_slot;
 use pycluster_resp::{Args, KEY_BYTES_MAX, Protocol};
 
@@ -189,11 +189,14 @@ fn handle_text_login(client: &mut Client, backend: &mut Backend, args: Args<'_>)
             push_credentials(client, backend, credentials, encoding)
         }
         _ if is_silent => {}
-        _ if args.get(0) != b"set" => {
-            client.respond(|reply| reply.error_bytes(CommandError::NO_AUTH.as_bytes()))
-        }
-        _ => client.respond(|reply| reply.error("CLIENT_ERROR bad authentication token format")),
+        _ => refuse(client, text_login_error(args)),
     }
+}
+
+#[cold]
+fn refuse(client: &mut Client, usual: CommandError) {
+    let error = client.pool.refusal(usual);
+    client.respond(|reply| reply.error_bytes(error.as_bytes()));
 }
 
 #[inline]
@@ -207,8 +210,11 @@ fn handle_binary(client: &mut Client, backend: &mut Backend, args: Args<'_>, is_
     };
     if args.len() == 1 || (needs_login && !is_allowed_before_login(&header)) {
         client.is_closing = true;
-        return rejection_status(&header, needs_login)
-            .map_or((), |status| respond(client, Response::from_status(status)));
+        client.output.request = header.id;
+        return match rejection_status(&header, needs_login) {
+            Some(Status::AuthFailure) => refuse(client, CommandError::NO_AUTH),
+            status => status.map_or((), |status| respond(client, Response::from_status(status))),
+        };
     }
     match (header.operation, header.operation.and_then(backend.options.commands.binary_verb)) {
         (Some(Opcode::SaslAuth | Opcode::SaslStep), _) => match parse_sasl_plain(&header, args) {

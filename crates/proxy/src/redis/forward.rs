@@ -127,9 +127,9 @@ fn push_dedicated(
     if spec.is_none() && is_http_request(args) {
         return client.abort("it sent an HTTP request");
     }
-    // Protected mode applies only once the client is known to need no login.
     if client.access != Access::Granted && !matches!(name, "auth" | "hello" | "reset" | "quit") {
-        return client.respond(|reply| reply.error_bytes(CommandError::NO_AUTH.as_bytes()));
+        let error = client.pool.refusal(CommandError::NO_AUTH);
+        return client.respond(|reply| reply.error_bytes(error.as_bytes()));
     }
     let valid = spec.filter(|spec| spec.accepts_arg_count(args.len()));
     let mut operation = match valid {

@@ -148,7 +148,7 @@ fn resolve(
     if client.access != client::Access::Granted
         && !found.is_some_and(|entry| entry.spec.flags.contains(Flags::NO_AUTH))
     {
-        return Err(CommandError::NO_AUTH);
+        return Err(client.pool.refusal(CommandError::NO_AUTH));
     }
     backend.options.commands.registry.resolve_and_check_arity(found, args)
 }

@@ -71,7 +71,8 @@ pub(super) fn push(
 
 /// Adds an operation that has a node verify a password. A shared link proves only that an earlier client knew it.
 pub(crate) fn push_login(client: &mut Client, backend: &mut Backend, command: &[&[u8]]) {
-    let pool = backend.pool(Profile { is_for_logins: true, ..Profile::default() });
+    let needs_credentials = client.pool.profile.needs_credentials;
+    let pool = backend.pool(Profile { is_for_logins: true, needs_credentials, ..Profile::default() });
     client.batch.push_command(Operation::new(Route::Any, Kind::Idempotent).in_pool(pool), command);
 }
 
@@ -124,8 +125,7 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
             state.tolerates_gap = false;
             (state.name, state.transaction, state.watch, state.subscriptions, state.tracking) =
                 Default::default();
-            let certificate_users = client.pool.profile.certificate_users.clone();
-            client.set_profile(backend, Profile { certificate_users, ..Profile::default() });
+            client.set_profile(backend, client.pool.profile.after_reset());
             (client.access, client.output.protocol) = (Access::Unknown, Protocol::Resp2);
             client.output.simple("RESET");
         }

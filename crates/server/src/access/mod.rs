@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use pycluster_config::Config;
 use pycluster_protocol::proxy_link::USER_CHANGED_NOTICE;
-use pycluster_protocol::{INTERNAL_USER, SubscriptionKind, proxy_token, relay_token};
+use pycluster_protocol::{CommandError, INTERNAL_USER, SubscriptionKind, proxy_token, relay_token};
 use pycluster_system::clock::Now;
+use pycluster_system::sockets::PROTECTED_MODE_ERROR;
 
 use crate::acl::{AclLog, DenialRecord, User, Users, superuser};
 use crate::clients::{ClientInfo, Clients, Session, SessionFlags, WaitReason};
@@ -49,8 +50,34 @@ impl AccessControl {
             return true;
         }
         session.set_user(self.users.default_user());
-        session.flags.set(SessionFlags::UNAUTHENTICATED, !self.users.allows_anonymous());
+        session.flags.set(SessionFlags::UNAUTHENTICATED, !self.serves_anonymously(session));
         false
+    }
+
+    /// Sets whether protected mode applies to a client. A client that has logged in stays logged in.
+    pub fn set_needs_credentials(&self, session: &mut Session, is_needed: bool) {
+        if session.flags.contains(SessionFlags::NEEDS_CREDENTIALS) != is_needed {
+            session.flags.toggle(SessionFlags::NEEDS_CREDENTIALS);
+            if is_needed || session.flags.contains(SessionFlags::UNAUTHENTICATED) {
+                self.authenticate_new_client(session);
+            }
+        }
+    }
+
+    #[inline]
+    fn serves_anonymously(&self, session: &Session) -> bool {
+        self.users.allows_anonymous() && !session.flags.contains(SessionFlags::NEEDS_CREDENTIALS)
+    }
+
+    /// Returns whether only protected mode keeps the client from acting as the default user.
+    fn is_protected_from(&self, session: &Session) -> bool {
+        self.users.allows_anonymous() && session.flags.contains(SessionFlags::NEEDS_CREDENTIALS)
+    }
+
+    /// Returns the error for a missing or failed login: `usual`, unless protected mode is the reason.
+    #[cold]
+    pub fn refusal(&self, session: &Session, usual: CommandError) -> CommandError {
+        if self.is_protected_from(session) { CommandError::from_static(PROTECTED_MODE_ERROR) } else { usual }
     }
 
     /// Returns the accepted cluster secrets, the current one first.
@@ -86,18 +113,20 @@ impl AccessControl {
     /// never has to log in.
     #[inline]
     pub fn is_unauthenticated(&self, session: &Session) -> bool {
-        session.flags.contains(SessionFlags::UNAUTHENTICATED) && !self.users.allows_anonymous()
+        session.flags.contains(SessionFlags::UNAUTHENTICATED) && !self.serves_anonymously(session)
     }
 
     /// Authenticates the client as user `name` and returns whether that succeeded. On failure the client
-    /// keeps its current user.
+    /// keeps its current user. In protected mode, a login as a user without a password proves nothing and fails.
     pub fn log_in(&self, session: &mut Session, name: &[u8], password: &[u8]) -> bool {
         // Accept the secret as a password too: a client that has the secret could also pass the challenge.
         let is_internal = name == INTERNAL_USER
             && self.secrets().next().is_some_and(|secret| constant_time_eq(secret, password));
         if is_internal {
             mark_authenticated(session, superuser(), true);
-        } else if let Some(user) = self.users.authenticate(name, password) {
+        } else if let Some(user) = self.users.authenticate(name, password)
+            && !(user.needs_no_password() && self.is_protected_from(session))
+        {
             mark_authenticated(session, user, false);
         } else {
             return false;
@@ -112,6 +141,8 @@ impl AccessControl {
         let challenge = session.challenge.take()?;
         let answer = self.secrets().find_map(|secret| challenge.verify_and_respond(secret, proof))?;
         mark_authenticated(session, superuser(), true);
+        // The console continues as its own client's user, on the nodes of every host.
+        session.flags.remove(SessionFlags::NEEDS_CREDENTIALS);
         Some(answer)
     }
 

@@ -86,6 +86,8 @@ bitflags! {
         const RELAYED = 1 << 41;
         /// The kernel probes the connection every second.
         const PROBED = 1 << 42;
+        /// Protected mode applies to the client; see `Config::needs_credentials`.
+        const NEEDS_CREDENTIALS = 1 << 63;
         /// The client's user has ACL restrictions.
         const ACL_RESTRICTED = 1 << 28;
 
@@ -402,6 +404,7 @@ impl Session {
             | SessionFlags::UNIX_SOCKET
             | SessionFlags::REMOTE
             | SessionFlags::RELAYED
+            | SessionFlags::NEEDS_CREDENTIALS
             | SessionFlags::PROXY_LINK
             | SessionFlags::DEDICATED_LINK
             | SessionFlags::MARKS_PUSHES

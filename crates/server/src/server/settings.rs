@@ -59,6 +59,7 @@ impl Server {
         self.update_command_recording();
         self.scripting.functions.redis_version = Some(self.config.redis_version);
         self.access.apply_requirepass(&mut self.clients, &self.config.requirepass);
+        self.apply_protected_mode();
         let limit_bytes = self.config.maxmemory_clients.limit_bytes(self.config.configured_maxmemory);
         self.memory.clients.set_limit(&mut self.clients, limit_bytes);
         self.monitoring.stats.clients_evicted += self.memory.clients.evict(&mut self.clients);

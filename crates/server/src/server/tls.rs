@@ -8,11 +8,14 @@ use crate::clients::{Client, ClientInfo};
 
 impl Server {
     /// After the handshake, authenticates a client as the user named in its certificate, if
-    /// `tls-auth-clients-user` is enabled.
+    /// `tls-auth-clients-user` is enabled. Otherwise any verified certificate satisfies protected mode.
     pub fn authenticate_by_certificate(&mut self, client: &mut Client) {
         let user_field = self.config.tls.auth_clients_user;
         let Transport::Tls(stream) = &client.transport else { return };
         if user_field == UserNameField::Off {
+            if stream.has_peer_certificate() {
+                self.access.set_needs_credentials(&mut client.session, false);
+            }
             return;
         }
         client.session.certificate_users = stream.peer_user_names(user_field);

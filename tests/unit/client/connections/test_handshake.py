@@ -163,5 +163,6 @@ def test_handshake_reports_the_refusal_although_the_server_disconnects(is_async:
     with client, server:
         server.sendall(f"-{refusal}\r\n".encode())
         server.shutdown(socket.SHUT_WR)
-        with pytest.raises(ConnectionFailedError, match=refusal):
+        expected = AuthenticationError if refusal.startswith("DENIED") else ConnectionFailedError
+        with pytest.raises(expected, match=refusal):
             connect()

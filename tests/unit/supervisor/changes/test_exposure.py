@@ -16,6 +16,8 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.open_users import passwordless_users
 from pycluster.supervisor.directory.layout import ClusterDirectory
 
+UNPROTECTED = {"protected-mode": "no"}
+
 
 @pytest.mark.parametrize(
     ("bind", "settings", "warns"),
@@ -29,21 +31,40 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
         ("*", {"user": "default off"}, False),
         ("*", {"user": "default on >secret +@all"}, False),
         ("*", {"user": "default reset on nopass +@all"}, True),
-        ("*", {"tls-cert-file": "a.crt"}, False),
         ("*", {"tls-cert-file": "a.crt", "tls-auth-clients": "no"}, True),
     ],
 )
 def test_public_bind_without_authentication_causes_warning(
     tmp_path: Path, bind: str, settings: dict[str, str], warns: bool
 ) -> None:
-    config = UpOptions(nodes=1, replicas=0, bind=bind, settings=settings).new_config()
+    config = UpOptions(nodes=1, replicas=0, bind=bind, settings=UNPROTECTED | settings).new_config()
     notes = exposure_warnings(ClusterDirectory(tmp_path), config)
     assert len(notes) == warns
     assert all(note.endswith("--requirepass-file FILE`") for note in notes)
+    assert all("config set protected-mode yes" in note for note in notes)
+
+
+@pytest.mark.parametrize(
+    ("settings", "warning"),
+    [
+        ({}, ""),
+        ({"user": "guest on nopass"}, ""),
+        ({"requirepass": "secret", "user": "guest on nopass"}, "can log in as guest"),
+        ({"tls-cert-file": "a.crt"}, ""),
+        ({"tls-cert-file": "a.crt", **UNPROTECTED}, "every system user"),
+        ({"tls-cert-file": "a.crt", "unixsocketperm": "777", **UNPROTECTED}, ""),
+    ],
+)
+def test_only_access_that_protected_mode_allows_causes_warning(
+    tmp_path: Path, settings: dict[str, str], warning: str
+) -> None:
+    config = UpOptions(nodes=1, replicas=0, bind="*", settings=settings).new_config()
+    notes = exposure_warnings(ClusterDirectory(tmp_path), config)
+    assert [warning in note for note in notes] == [True] * bool(warning)
 
 
 def test_warning_suggests_acl_set_for_cluster_wide_default_user(tmp_path: Path) -> None:
-    config = UpOptions(nodes=1, replicas=0, bind="*").new_config()
+    config = UpOptions(nodes=1, replicas=0, bind="*", settings=UNPROTECTED).new_config()
     common = {"user default": "on nopass ~* +@all"}
     [note] = exposure_warnings(ClusterDirectory(tmp_path), config.with_cluster_wide_change(common))
     assert "acl set default resetpass '>PASSWORD'" in note
@@ -107,13 +128,16 @@ def test_passwordless_users_are_found_in_acl_file(tmp_path: Path, text: str, use
     assert passwordless_users({"aclfile": str(file)}) == users
 
 
-@pytest.mark.parametrize(("bind", "warns"), [("*", True), ("127.0.0.1 ::1", False)])
+@pytest.mark.parametrize(
+    ("args", "warns"),
+    [(("*", "--protected-mode", "no"), True), (("*",), False), (("::1", "--protected-mode", "no"), False)],
+)
 def test_standalone_node_also_warns_about_public_bind(
-    bind: str, warns: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    args: tuple[str, ...], warns: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("pycluster.runtime.reporting.logs.setup", lambda *_, **__: None)
     monkeypatch.setattr("pycluster.cli.commands.node.run_standalone", lambda _spec: True)
-    node.main(["--bind", bind], standalone_mode=False)
+    node.main(["--bind", *args], standalone_mode=False)
     assert ("without a password; set one with --requirepass-file FILE" in caplog.text) is warns
 
 
@@ -129,7 +153,7 @@ def test_standalone_node_also_warns_about_public_bind(
     ],
 )
 def test_public_console_without_a_password_gets_a_warning(tmp_path, address, settings, remedy):
-    config = UpOptions(nodes=1, replicas=0, settings=settings).new_config()
+    config = UpOptions(nodes=1, replicas=0, settings=UNPROTECTED | settings).new_config()
     config = attrs.evolve(config, console_bind=address, console_port=8080)
     notes = exposure_warnings(ClusterDirectory(tmp_path), config)
     assert len(notes) == (remedy is not None)

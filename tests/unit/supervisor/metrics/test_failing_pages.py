@@ -11,9 +11,12 @@ from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.metrics.console.monitor import ClusterMonitor
 from pycluster.supervisor.metrics.http_server import HttpServer, Request, Response
+from pycluster.supervisor.metrics.outsiders import Peer
 from pycluster.supervisor.metrics.process import MetricsHandler
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
 from pycluster.supervisor.monitoring.connections.node_connection import NodeConnection
+
+LOCAL = Peer(is_local=True, is_outsider=False)
 
 
 async def test_handler_exception_returns_500_and_connection_survives() -> None:
@@ -22,7 +25,7 @@ async def test_handler_exception_returns_500_and_connection_survives() -> None:
 
     client, server = memory_stream_pair()
     async with trio.open_nursery() as tasks:
-        tasks.start_soon(lambda: HttpServer(respond).serve(server, is_local=True))
+        tasks.start_soon(lambda: HttpServer(respond).serve(server, LOCAL))
         for path, status in ((b"/metrics", b"500"), (b"/ready", b"200")):
             await client.send_all(b"GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n" % path)
             assert (await client.receive_some()).split()[1] == status
@@ -53,7 +56,7 @@ async def test_metrics_report_only_redis_up_0_when_no_node_responds(tmp_path, mo
     )
     monkeypatch.setattr(ClusterDirectory, "load_config", lambda _directory: config)
     monkeypatch.setattr(NodeConnection, "query", failing_query)
-    request = Request(path="/metrics", headers={}, is_local=True)
+    request = Request(path="/metrics", headers={}, peer=LOCAL)
     response = await MetricsHandler(ClusterDirectory(tmp_path)).respond(request)
     samples = [line for line in response.body.decode().splitlines() if not line.startswith("#")]
     assert samples == ['redis_up{instance="127.0.0.1:7000"} 0']

@@ -14,6 +14,9 @@ from pycluster.supervisor.metrics.http_server import (
     HttpServer,
     Response,
 )
+from pycluster.supervisor.metrics.outsiders import Peer
+
+LOCAL = Peer(is_local=True, is_outsider=False)
 
 GET = b"GET /page?query HTTP/1.1\r\nHost: localhost\r\n"
 
@@ -27,7 +30,7 @@ async def exchange(data):
     client, server_stream = memory_stream_pair()
     await client.send_all(data)
     async with server_stream:
-        await HttpServer(echo_path).serve(server_stream, is_local=True)
+        await HttpServer(echo_path).serve(server_stream, LOCAL)
     return b"".join([bytes(chunk) async for chunk in client])
 
 
@@ -70,7 +73,7 @@ async def test_oldest_connection_is_closed_at_the_limit():
     server, closed = HttpServer(echo_path), []
 
     async def serve(number):
-        await server.serve(memory_stream_pair()[1], is_local=True)
+        await server.serve(memory_stream_pair()[1], LOCAL)
         closed.append(number)
 
     async with trio.open_nursery() as tasks:

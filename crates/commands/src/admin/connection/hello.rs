@@ -6,7 +6,9 @@ use std::num::NonZeroU32;
 use pycluster_protocol::proxy_link::{
     CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION, SUBSCRIBER_OPTION,
 };
-use pycluster_protocol::{Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, validate_name};
+use pycluster_protocol::{
+    Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, NEEDS_CREDENTIALS_OPTION, validate_name,
+};
 use pycluster_resp::{Protocol, parse_i64};
 use pycluster_server::clients::{Admission, SessionFlags};
 use pycluster_system::version::HELLO_SERVER_NAME;
@@ -18,24 +20,25 @@ use crate::call::{Call, CommandResult};
 /// Authenticates the client as `user`.
 ///
 /// # Errors
-/// WRONGPASS if the login fails. The client then keeps its current user.
+/// WRONGPASS or DENIED if the login fails. The client then keeps its current user.
 fn authenticate(call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
     let Call { spec, args, reply, session, server, .. } = call;
     if server.access.log_in(session, user, password) {
         return Ok(());
     }
     server.log_auth_failure(session, reply, spec, *args, user);
-    Err(CommandError::WRONG_PASS)
+    Err(server.access.refusal(session, CommandError::WRONG_PASS))
 }
 
 /// AUTH [username] password
 fn auth(call: &mut Call<'_>) -> CommandResult {
     let (user, password) = match call.args.len() {
         2 if call.server.access.users.default_user().needs_no_password() => {
-            return Err(CommandError::from_static(
+            let error = CommandError::from_static(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                  configuration is correct?",
-            ));
+            );
+            return Err(call.server.access.refusal(call.session, error));
         }
         2 => (DEFAULT_USER, call.args.get(1)),
         3 => (call.args.get(1), call.args.get(2)),
@@ -90,7 +93,7 @@ fn auth_cluster_member(call: &mut Call<'_>) -> CommandResult {
 
 /// `AUTH "internal connection" RELAY address token [port]`: the relay handshake. The rest of the connection
 /// carries the traffic of a client that connected on another host, either to the plain port or to the shard's
-/// memcached port `port`. `address` is the client's address, or `-` if it is not meaningful on this host.
+/// memcached port `port`. `address` is the client's address, or `-` if it runs on the relay's machine.
 fn auth_relay(call: &mut Call<'_>) -> CommandResult {
     let result = accept_relay_handshake(call);
     if result.is_err() && call.server.config.tls.requires_tls() {
@@ -123,6 +126,7 @@ fn accept_relay_handshake(call: &mut Call<'_>) -> CommandResult {
     if let Some(address) = address {
         session.address = address.to_string();
     }
+    server.access.set_needs_credentials(session, server.config.protected_mode && args.get(3) != b"-");
     session
         .flags
         .insert(SessionFlags::PLAIN_PORT | SessionFlags::RELAYED | SessionFlags::RELAY_HANDSHAKE_DONE);
@@ -151,12 +155,15 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
     call.server.admit(call.session, admission)?;
     let names = String::from_utf8_lossy(certificate_users);
     call.session.certificate_users = names.split_terminator(' ').map(str::to_owned).collect();
+    call.session.flags.remove(SessionFlags::NEEDS_CREDENTIALS);
     if call.args.len() == 9 {
         authenticate(call, call.args.get(7), call.args.get(8))?;
     } else if !call.server.access.authenticate_new_client(call.session) {
         // New clients join this link for as long as it is open, so a password that is set later must apply to it.
         call.session.flags.insert(SessionFlags::UNAUTHENTICATED);
     }
+    // A client that has logged in stays connected if its user's password is removed, so this follows the login.
+    call.session.flags.set(SessionFlags::NEEDS_CREDENTIALS, has_option(NEEDS_CREDENTIALS_OPTION));
     let database = usize::try_from(call.parse_integer(5)?).ok();
     call.session.db = database
         .filter(|database| *database < call.server.config.databases as usize)
@@ -217,11 +224,12 @@ fn hello(call: &mut Call<'_>) -> CommandResult {
         authenticate(call, user, password)?;
     }
     if call.is_unauthenticated() {
-        return Err(CommandError::from_static(
+        let error = CommandError::from_static(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH \
              <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the \
              same time",
-        ));
+        );
+        return Err(call.server.access.refusal(call.session, error));
     }
     if let Some(name) = name {
         call.session.name = name.to_vec();

@@ -5,7 +5,7 @@ use pycluster_resp::{Args, Reply};
 
 use crate::access::DenialContext;
 use crate::acl::{DenialRecord, RuleContext};
-use crate::clients::{ClientInfo, Session};
+use crate::clients::{ClientInfo, Session, SessionFlags};
 use crate::server::Server;
 
 impl Server {
@@ -14,9 +14,18 @@ impl Server {
         RuleContext { commands: self.commands.registry, all_channels: self.config.acl_all_channels }
     }
 
-    /// Returns whether protected mode rejects clients from other hosts.
-    pub fn is_protected_mode_active(&self) -> bool {
-        self.config.protected_mode && self.access.users.default_user().needs_no_password()
+    /// Serves the connected clients that protected mode has refused, once it is off. A proxy decides for its own
+    /// clients.
+    pub(crate) fn apply_protected_mode(&mut self) {
+        if self.config.protected_mode {
+            return;
+        }
+        for client in self.clients.others_mut() {
+            let session = &mut client.session;
+            if !session.flags.contains(SessionFlags::PROXY_LINK) {
+                self.access.set_needs_credentials(session, false);
+            }
+        }
     }
 
     /// Records a failed authentication as user `name` in the ACL log.

@@ -20,13 +20,13 @@ impl Server {
     /// for an unknown command.
     ///
     /// # Errors
-    /// NOAUTH if the client must authenticate first.
+    /// NOAUTH or DENIED if the client must authenticate first.
     #[inline]
     pub fn check_authenticated(&self, session: &Session, entry: Option<Entry>) -> Result<(), CommandError> {
         if session.flags.contains(SessionFlags::UNAUTHENTICATED) {
             let is_exempt = entry.is_some_and(|entry| entry.spec.flags.contains(Flags::NO_AUTH));
             if !is_exempt && self.access.is_unauthenticated(session) {
-                return Err(CommandError::NO_AUTH);
+                return Err(self.access.refusal(session, CommandError::NO_AUTH));
             }
         }
         Ok(())
