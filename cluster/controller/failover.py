@@ -10,7 +10,8 @@ report decides which replicas were up to date; a new coordinator knows that repo
 remaining nodes have only their files, that host is awaited until it returns or an operator gives it up.
 The same applies if they are empty, unless the shard is a cache, which may evict any key.
 
-A node with damaged files is no candidate. It is awaited only if no intact copy can replace it.
+A node with damaged files is no candidate. It is awaited only if no intact copy can replace it. A repaired
+copy is not intact, because the repair may have cut most of its data.
 """
 
 from collections.abc import Container, Iterator, Mapping, Sequence
@@ -89,7 +90,7 @@ class Failover:
         yet.
         """
         self._damaged: frozenset[NodeId] = frozenset()
-        """The nodes that have reported damaged files, including those that are restarting after a repair."""
+        """The nodes that have reported damaged files, including those that have been repaired since."""
         self._bus_incarnations: tuple[int | None, ...] = ()
         """The bus incarnation of each member's host when the wait began."""
         self._early_crashes = 0
@@ -141,7 +142,8 @@ class Failover:
             # A new shard has no data, so only its designated primary needs to be considered.
             members = [member for member in members if member.node_id == shard.primary_id]
         candidates = collect_candidates(shard, members, incarnations, rules)
-        self._damaged |= candidates.damaged
+        repaired = {each.node_id for each, data in candidates.reported.items() if data.is_repaired}
+        self._damaged |= candidates.damaged | repaired
         directives = tuple(
             NodeDirective(incarnation=report.incarnation, fence_version=shard.entry_version)
             for report in candidates.pending
@@ -318,10 +320,10 @@ def _absent_holders(
     persistence: PersistenceHistory,
     damaged: frozenset[NodeId],
 ) -> set[NodeId]:
-    """Return the absent nodes whose data would be wiped by the promotion of an empty candidate.
+    """Return the absent nodes whose data would be wiped by the promotion of an empty or repaired candidate.
 
-    These are the old primary, the nodes with damaged files, and the in-sync replicas that may be alive or
-    whose host is unreachable. A cache waits for none of them.
+    These are the old primary, the nodes with damaged files, the in-sync replicas that may be alive or whose
+    host is unreachable, and the nodes on reachable hosts that may have files. A cache waits for none of them.
     """
     if shard.is_new or not shard.holds_data or not candidates.reported.keys() - candidates.barred:
         return set()
@@ -330,7 +332,7 @@ def _absent_holders(
     # Files at a known position prove that the shard itself was empty.
     is_empty = is_blank(data) or (data.is_memory_only and not data.keys_count)
     is_cache = data.evicts_any_key and persistence.has_current_settings(data)
-    if not is_empty or best in shard.in_sync_set or is_cache:
+    if not (is_empty or best.node_id in damaged) or best in shard.in_sync_set or is_cache:
         return set()
     hosts = {each.node_id: each.host_id for each in members}
     holders = {shard.primary_id, *damaged.intersection(hosts)} | {
@@ -339,6 +341,8 @@ def _absent_holders(
         if incarnations.is_host_down(hosts[each.node_id])
         or incarnations.may_be_alive(each, hosts[each.node_id])
     }
+    if not data.is_memory_only:
+        holders |= {node_id for node_id, host_id in hosts.items() if not incarnations.is_host_down(host_id)}
     return holders - {each.node_id for each in candidates.reported}
 
 

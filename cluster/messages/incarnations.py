@@ -129,6 +129,7 @@ class ReplicationState:
         is_proposal_confirmed: One of the proposed replicas has every answered write, or none is proposed.
         is_stopping: It is shutting down, and has handed over its primary role if it had one.
         has_damaged_files: It could not load a data file, and no primary has replaced its data yet.
+        is_repaired: It has loaded a file that was damaged, and it has not rejoined its shard.
         is_from_shutdown: Its data is the snapshot of a cache's clean stop, and it has not rejoined its shard.
         last_stop: The position that its node saved at the last full stop, until it has rejoined its shard.
         is_live_cache: It has a cache's default persistence, and has been a primary or a synced replica.
@@ -164,6 +165,7 @@ class ReplicationState:
     paused_keys_count: int | None = attrs.field(default=None, metadata={LATER: True})
     needs_full_sync: bool = attrs.field(default=False, metadata={LATER: True})
     has_damaged_files: bool = attrs.field(default=False, metadata={LATER: True})
+    is_repaired: bool = attrs.field(default=False, metadata={LATER: True})
     is_from_shutdown: bool = attrs.field(default=False, metadata={LATER: True})
     is_live_cache: bool = attrs.field(default=False, metadata={LATER: True})
     delays: Delays = attrs.field(default=NO_DELAYS, metadata={LATER: True})

@@ -33,6 +33,8 @@ class DamagedFiles:
         self._aof, self._aof_prefix = directory / settings["appenddirname"], settings["appendfilename"]
         self._manifest = self._aof / f"{self._aof_prefix}.manifest"
         self._is_aof_enabled = settings["appendonly"] == "yes"
+        self.has_restored = False
+        """Whether `restore_repaired` has found a repaired file."""
         self._replaced_manifest: bytes | None = None
         """The manifest of an AOF that has the same data as the snapshot that replaces it."""
 
@@ -52,6 +54,7 @@ class DamagedFiles:
                 self._remove_substitute(original)
             path.rename(original)
             sync_directory(self._directory)
+            self.has_restored = True
             log.info("%s has been repaired", original)
 
     def begin_loading(self, stored: StoredData | None) -> None:

@@ -234,6 +234,7 @@ async def serve_member(
 
     shard_state.files_settings_version = persistence.files_settings_version(spec.settings_version)
     shard_state.has_damaged_files = bool(damaged.paths)
+    shard_state.is_repaired = damaged.has_restored
     shard_state.is_from_shutdown = persistence.has_loaded_shutdown_file
     shard_state.obsolete_cutoff = latest_cutoff(spec.directory)
     shard_state.settings_version = spec.settings_version

@@ -108,6 +108,8 @@ class ShardState:
         self.obsolete_cutoff = (0, 0)
         self.has_damaged_files = False
         """Whether a file could not be loaded, and no primary has replaced its data yet."""
+        self.is_repaired = False
+        """Whether the data is from a repaired file, and the node has not rejoined its shard yet."""
         self.is_from_shutdown = False
         """Whether the data is from a cache's clean stop, and the node has not rejoined its shard yet."""
         self.last_stop: FinalPosition | None = None
@@ -202,6 +204,7 @@ class ShardState:
             is_memory_only=not is_persistent and (self._has_synced or self._written_ms is None),
             has_persistence=is_persistent,
             is_live_cache=self._is_live_cache,
+            is_repaired=self.is_repaired,
             is_from_shutdown=self.is_from_shutdown,
             last_stop=self.last_stop,
             files_settings_version=self.files_settings_version,
@@ -231,7 +234,7 @@ class ShardState:
             self._engine.set_data_version(self._entry_version, self._shard_id)
         if is_linked or self._is_primary:
             self.files_settings_version, self.obsolete_cutoff = None, (0, 0)
-            self.has_damaged_files = self.is_from_shutdown = False
+            self.has_damaged_files = self.is_repaired = self.is_from_shutdown = False
             self._has_rejoined, self.last_stop = True, None
         if is_linked and not self._is_linked:
             self._has_synced = True

@@ -91,7 +91,7 @@ def check_damaged_files(directory: ClusterDirectory, cluster: CheckContext) -> I
             names = join_with_and([each.stem for each in paths])
             logs, restart = (cluster.format_cmd(f"{command} {plan.name}") for command in ("logs", "restart"))
             if len(nodes) > 1:
-                # The first node to restart would be promoted, even if the repair has cut most of its data.
+                # The first node to restart would not serve until the other repaired copies have been loaded.
                 restart = f"{cluster.format_cmd('down')} && {cluster.format_cmd('up --detach')}"
             problem = f"cannot load its damaged {names}, and has no primary to copy: see `{logs}`"
             remedy = _repair_remedy([path for each in nodes.values() for path in each], restart)

@@ -57,6 +57,45 @@ def test_empty_primary_waits_while_a_repaired_replica_restarts() -> None:
     assert world.shard().primary == incarnation_of(1, 3)
 
 
+@pytest.mark.parametrize("first", [0, 1])
+@pytest.mark.parametrize("offset", [10, 1_000], ids=["shorter", "longer"])
+def test_repaired_copy_waits_for_the_other_damaged_one(first: int, offset: int) -> None:
+    world = crashed()
+    for node in (0, 1):
+        world.start(node, run=2, replication_id="", has_damaged_files=True)
+    world.advance(LONG_MS)
+    world.exit_node(first, run=2)
+    world.start(first, run=3, **{**FILES, "offset": offset})
+    world.advance(LONG_MS)
+    assert "a repair of the damaged data files" in world.host.shard_wait_reasons[world.shard().shard_id]
+    world.exit_node(1 - first, run=2)
+    world.advance(LONG_MS)
+    world.start(1 - first, run=3, **FILES)
+    assert world.shard().primary == incarnation_of(first if offset == 1_000 else 1 - first, 3)
+
+
+def test_copy_that_was_repaired_before_the_start_waits_for_the_damaged_one() -> None:
+    world = crashed()
+    world.start(0, run=2, **FILES, is_repaired=True)
+    world.advance(LONG_MS)
+    world.start(1, run=2, replication_id="", has_damaged_files=True)
+    world.advance(LONG_MS)
+    assert world.shard().primary == incarnation_of(0)
+    world.exit_node(1, run=2)
+    world.start(1, run=3)
+    assert world.shard().primary == incarnation_of(0, 2)
+
+
+@pytest.mark.parametrize(("files", "promoted"), [(FILES, 1), ({}, 0)], ids=["intact", "empty"])
+def test_empty_primary_waits_for_a_replica_that_starts_late(files: dict[str, Any], promoted: int) -> None:
+    world = crashed()
+    world.start(0, run=2)
+    world.advance(LONG_MS)
+    assert world.host.shard_wait_reasons[world.shard().shard_id].endswith(" to start")
+    world.start(1, run=2, **files)
+    assert world.shard().primary == incarnation_of(promoted, 2)
+
+
 def test_replicas_files_do_not_replace_the_only_fsynced_copy_of_acknowledged_writes() -> None:
     world = crashed(ack_replicas=1, fsync_always=True)
     world.start(0, run=2, replication_id="", has_damaged_files=True)
