@@ -10,6 +10,7 @@ from pycluster.runtime.user_lines import USERS
 from pycluster.shared_state.join_files import read_probation
 from pycluster.supervisor.changes.checks.databases import check_databases
 from pycluster.supervisor.changes.checks.machine import check_socket_group
+from pycluster.supervisor.changes.checks.new_stores import check_new_stores
 from pycluster.supervisor.changes.checks.ports import (
     check_added_ports,
     check_announced_port,
@@ -122,6 +123,8 @@ def _check_existing_host(directory: ClusterDirectory, plan: Plan) -> None:
     check_added_ports(before, config)
     check_databases(directory, before, config)
     check_maxmemory_shares(directory, before, plan.result)
+    if plan.seen.is_running:
+        check_new_stores(directory, before, plan.result)
     if before.settings.get(MAXCLIENTS) != config.settings.get(MAXCLIENTS):
         # A starting node lowers `maxclients` instead.
         check_nodes(directory, config, [MAXCLIENTS])

@@ -1,7 +1,7 @@
-"""Measures the disk space that the stores of an upgraded host need for their AOFs."""
+"""Measures the disk space that new stores, and those of an upgraded host, need for their AOFs."""
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
@@ -30,20 +30,20 @@ class DiskSpace(NamedTuple):
 
 
 def waiting_ports(config: ClusterConfig) -> list[int]:
-    """Return the ports whose stores wait for the disk space of an AOF; 0 for the shards with slots."""
+    """Return the ports whose stores wait for the disk space of an AOF; last 0 for the sharded nodes."""
     return [port for port in (*config.plain_ports, 0) if awaits_disk_space(config.defaulted, port)]
 
 
 def measure_disk_space(
-    directory: ClusterDirectory, config: ClusterConfig, replies: Mapping[NodePlan, NodeInfo]
+    directory: ClusterDirectory, ports: Iterable[int], replies: Mapping[NodePlan, NodeInfo]
 ) -> dict[int, DiskSpace]:
-    """Return the space of each waiting port. Ports with their own shard, such as queues, are served first.
+    """Return the space of each port. Earlier ports are served first.
 
     Raises `OSError`.
     """
     spaces: dict[int, DiskSpace] = {}
     claimed_bytes = 0
-    for port in waiting_ports(config):
+    for port in ports:
         plans = [plan for plan in replies if plan.plain_port == port]
         data_bytes = sum(replies[plan].number("used_memory_dataset") for plan in plans)
         folders = [*map(directory.node_directory, plans)] or [directory.path]

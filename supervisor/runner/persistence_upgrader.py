@@ -79,5 +79,5 @@ class PersistenceUpgrader:
         if not config.has_shard_defaults:
             config = with_shard_defaults(config, has_save_option="save" in self._record.value.options)
         return with_recorded_stores(
-            with_aofs_that_fit(config, measure_disk_space(directory, config, replies))
+            with_aofs_that_fit(config, measure_disk_space(directory, waiting_ports(config), replies))
         )

@@ -9,6 +9,7 @@ from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, PER_HOST_SETTING
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
 from pycluster.supervisor.changes.checks.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.changes.checks.machine import memory_warnings
+from pycluster.supervisor.changes.checks.new_stores import check_new_stores
 from pycluster.supervisor.changes.checks.open_files import max_clients_for_fd_limit
 from pycluster.supervisor.changes.checks.user_limits import check_user_count
 from pycluster.supervisor.changes.persistence_upgrade import FIRST_RELEASE
@@ -95,6 +96,7 @@ def check_change(
     if "maxmemory" in (*given, *unset):
         _check_maxmemory(after, given.get("maxmemory"))
     check_nodes(directory, after, names)
+    check_new_stores(directory, config, after)
     # Skip the check for user changes: a full disk must not prevent revoking access.
     if names:
         directory.check_writable(after)
