@@ -1,6 +1,7 @@
 """Buffers may take the memory that the machine has left, and no more."""
 
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -12,6 +13,8 @@ import attrs
 import pytest
 import redis
 from differential.wire import encode
+from support.advice import wait_for_report
+from support.command_line import CommandLine
 from support.machine_memory import RESERVE_MIB, TOTAL_MIB, MachineMemory
 from support.retries import NO_RETRY
 from support.slow_client import start_request
@@ -157,3 +160,24 @@ def test_snapshot_on_a_stalled_disk_delays_only_writes_when_memory_is_short(host
         pipe.read_bytes()
     with writer:
         assert writer.recv(5) == b"+OK\r\n"
+
+
+def test_buffers_and_full_syncs_are_limited_without_maxmemory(tmp_path: Path) -> None:
+    memory, port = MachineMemory(tmp_path), find_free_port_range(2)
+    cli = CommandLine(tmp_path / "data")
+    with cli, ExitStack() as stack, redis.Redis(port=port) as node, redis.Redis(port=port + 1) as replica:
+        options = ("--nodes", "2", "--replicas", "1", "--port", str(port), "--save", "")
+        CommandLine(cli.path, tuple(memory.wrap([]))).succeed("up", "--detach", *options)
+        node.mset({"report": os.urandom(10_000), "large": os.urandom(20 << 20)})
+        memory.set_available(RESERVE_MIB)
+        assert all(map(receives_whole_reply, start_readers(stack, port)))
+        readers = start_readers(stack, port)
+        memory.set_available(RESERVE_MIB // 8)
+        wait_until(lambda: node.info()["evicted_clients"] >= READERS_COUNT, "the disconnects")
+        assert not any(map(receives_whole_reply, readers))
+
+        cli.node_process(1).send_signal(signal.SIGKILL)
+        wait_for_report(cli, "status", lambda output: "this host can spare only" in output)
+        assert replica.dbsize() == 0
+        memory.set_available(TOTAL_MIB // 2)
+        wait_until(lambda: replica.dbsize() == 2, "the full sync")

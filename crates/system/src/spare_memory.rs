@@ -38,6 +38,11 @@ impl SpareMemory {
         self.available_bytes.saturating_sub(self.reserve_bytes)
     }
 
+    /// Returns the measurement for buffers and full syncs, which may use the half of the reserve that writes leave.
+    pub fn with_half_reserve(self) -> Self {
+        Self { reserve_bytes: self.reserve_bytes / 2, ..self }
+    }
+
     /// Returns the limit for the buffers of a process, which now take `held_bytes`.
     pub fn buffer_limit_bytes(self, held_bytes: u64) -> u64 {
         let limit_bytes = (held_bytes + self.available_bytes).saturating_sub(self.reserve_bytes);

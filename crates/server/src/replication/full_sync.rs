@@ -21,7 +21,10 @@ use crate::scripts::Libraries;
 /// The length of the snapshot prefix that contains the replication position and the primary's memory usage.
 const PREFIX_BYTES: usize = 4 << 10;
 /// The interval, in bytes, at which spare memory is measured while a second keyspace grows.
-const MEMORY_CHECK_BYTES: u64 = 8 << 20;
+const MEMORY_CHECK_BYTES: u64 = 1 << 20;
+
+const HOST_FULL_MESSAGE: &str =
+    "this host ran out of memory during the full sync, which is retried until you delete keys or add memory";
 
 /// An error while receiving a snapshot.
 #[derive(Debug)]
@@ -227,12 +230,21 @@ impl FullSync {
                     let message = self.capacity.describe_shortage("memory ran short during the transfer");
                     return Err(FullSyncError::NoSpace(message));
                 }
+                if is_due && self.is_from_member && SpareMemory::read().with_half_reserve().spare_bytes() == 0
+                {
+                    return Err(FullSyncError::NoSpace(HOST_FULL_MESSAGE.to_owned()));
+                }
             }
         }
         Ok(())
     }
 
     fn choose_destination(&self, prefix: Vec<u8>) -> Result<Destination, FullSyncError> {
+        if self.is_from_member {
+            self.capacity
+                .check_host(self.new_bytes(), SpareMemory::read())
+                .map_err(FullSyncError::NoSpace)?;
+        }
         let file = self.capacity.choose_file(self.new_bytes()).map_err(FullSyncError::NoSpace)?;
         Ok(file.map_or(Destination::Memory, |file| Destination::Creating(prefix, file)))
     }

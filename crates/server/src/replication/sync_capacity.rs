@@ -40,6 +40,25 @@ impl SyncCapacity {
         reported_bytes.unwrap_or(self.old_bytes.max(self.limit_bytes))
     }
 
+    /// Checks that the host can hold `new_bytes` once the old data has been dropped.
+    ///
+    /// # Errors
+    /// A message if it cannot.
+    pub(super) fn check_host(&self, new_bytes: u64, memory: SpareMemory) -> Result<(), String> {
+        let spare_bytes = memory.with_half_reserve().spare_bytes();
+        if new_bytes.saturating_sub(self.old_bytes) < spare_bytes
+            || new_bytes <= self.old_bytes + NEGLIGIBLE_BYTES
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "the primary's data needs about {}, but this host can spare only {}; the full sync is retried until you \
+             delete keys or add memory",
+            format_memory(new_bytes),
+            format_memory(spare_bytes + self.old_bytes),
+        ))
+    }
+
     /// Starts to create the file for a snapshot that needs `new_bytes` of memory. Returns `None` if the snapshot is
     /// loaded at once.
     ///

@@ -38,11 +38,15 @@ impl Server {
             + self.persistence.snapshots.disk.pending_bytes()
             + self.pending_export_bytes();
         self.memory.is_short = false;
-        if self.config.maxmemory == 0 || held_bytes <= BUFFER_BYTES_MIN {
+        let has_maxmemory = self.config.maxmemory > 0;
+        // As in Redis, a standalone node without `maxmemory` has no limit.
+        if !(has_maxmemory || self.ownership.is_member) || held_bytes <= BUFFER_BYTES_MIN {
             self.memory.next_buffer_check_bytes = BUFFER_BYTES_MIN;
             return;
         }
-        let memory = SpareMemory::read();
+        // Without `maxmemory`, the data grows up to the reserve, and reads must still work then.
+        let memory =
+            if has_maxmemory { SpareMemory::read() } else { SpareMemory::read().with_half_reserve() };
         let limit_bytes = memory.buffer_limit_bytes(held_bytes);
         if held_bytes > limit_bytes {
             self.memory.is_short = true;
@@ -102,7 +106,7 @@ impl Server {
             pycluster_memory::trim_heap();
             log_lines::add(&format!(
                 "disconnected {clients_count} clients and {replicas_count} replicas whose buffers held {}, because the \
-                 machine or cgroup has only {} of memory left; lower 'maxmemory' or add memory",
+                 machine or cgroup has only {} of memory left; set a lower 'maxmemory' or add memory",
                 format_memory(freed_bytes),
                 format_memory(memory.available_bytes),
             ));
