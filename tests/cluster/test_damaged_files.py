@@ -45,6 +45,8 @@ def damage(node: Path, part: str) -> None:
     [log] = (each for each in node.glob("appendonlydir/*.incr.aof") if b"job 49 " in each.read_bytes())
     if part == "log":
         log.write_bytes(log.read_bytes().replace(b"job 49 \r\n", bytes(9)))
+    elif part == "value":
+        log.write_bytes(log.read_bytes().replace(b"job 49 ", b"job 94 "))
     elif part == "manifest":
         (log.parent / "appendonly.aof.manifest").write_bytes(bytes(64))
     else:
@@ -55,9 +57,9 @@ def job_count(cli: CommandLine) -> int:
     return int(cli.succeed("cli", "--raw", "LLEN", FIRST_SHARD_KEY))
 
 
-@pytest.mark.gate_cases("log-primary")
+@pytest.mark.gate_cases("value-primary")
 @pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
-@pytest.mark.parametrize("part", ["log", "manifest", "missing-file", "snapshot"])
+@pytest.mark.parametrize("part", ["log", "value", "manifest", "missing-file", "snapshot"])
 def test_intact_copy_replaces_a_damaged_one(up: Up, command_line: CommandLine, part: str, index: int) -> None:
     port = up(*(SNAPSHOTS if part == "snapshot" else AOF), nodes=2, replicas=1)
     push_jobs(port, replicas=1)

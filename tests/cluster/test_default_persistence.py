@@ -10,6 +10,7 @@ from pathlib import Path
 import attrs
 import pytest
 import redis
+from differential.wire import Wire, encode
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.waiting import wait_until
@@ -93,6 +94,18 @@ def test_shard_gains_an_aof_as_a_store_and_keeps_it_until_it_is_turned_off(
 
 
 @pytest.mark.extended
+def test_former_store_becomes_a_cache_while_a_queue_keeps_its_aof(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--redis-port", str(redis_port := free_port()), nodes=1)
+    command_line.succeed("up", "--detach", "--cache", "128mb")
+    command_line.succeed("config", "set", "appendonly", "yes")
+    assert _persistence(redis_port)[-1] == "yes"
+    command_line.succeed("config", "unset", "appendonly")
+    assert (_persistence(port), _persistence(redis_port)) == (CACHE, STORE)
+
+
+@pytest.mark.extended
 def test_settings_at_a_node_port_apply_and_survive_config_rewrite(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
@@ -152,15 +165,32 @@ def test_upgraded_cache_loads_its_snapshot_and_takes_no_more(
     assert (_persistence(port), redis.Redis(port=port).get("page")) == (CACHE, b"1")
 
 
+@pytest.mark.extended
+def test_cache_becomes_a_store_only_if_its_aof_fits(
+    ballast: Path, up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--cache", "64mb", nodes=1)
+    fill_disk(ballast)
+    os.truncate(ballast, ballast.stat().st_size - (1 << 20))
+    for change in (("config", "set", "eviction-protect", "jobs:*"), ("up", "--detach", "--cache", "0")):
+        assert "would become a store" in command_line.run(*change).stderr
+    assert _persistence(port) == CACHE
+    ballast.unlink()
+    command_line.succeed("config", "set", "eviction-protect", "jobs:*")
+    assert _persistence(port) == STORE
+
+
 JOB_BYTES = 1 << 20
 """More than a new AOF has allocated ahead."""
 
 
 def _store_that_cannot_save(ballast: Path, up: Callable[..., int]) -> redis.Redis:
-    node = redis.Redis(port=up(nodes=1))
+    node = redis.Redis(port=(port := up(nodes=1)))
     fill_disk(ballast)
-    node.set("job", bytes(JOB_BYTES))
-    wait_until(lambda: node.info("persistence")["aof_last_write_status"] == "err", "a failed write")
+    with Wire(port) as writer:
+        # The reply waits for disk space.
+        writer.send_raw(encode([b"SET", b"job", bytes(JOB_BYTES)]))
+        wait_until(lambda: node.info("persistence")["aof_last_write_status"] == "err", "a failed write")
     return node
 
 

@@ -128,6 +128,37 @@ def test_reads_continue_at_every_port_while_writes_wait(tmp_path: Path, policy: 
     run_with_disk(tmp_path / "disk", test)
 
 
+@pytest.mark.parametrize("option", ["--redis-port", "--cache-port"])
+def test_write_that_exceeds_the_allocated_space_delays_no_reader(tmp_path: Path, option: str) -> None:
+    def test(disk: DiskImage, stack: ExitStack) -> None:
+        cli, first = CommandLine(tmp_path / "disk/data", ("env",)), find_free_port_range(3)
+        stack.callback(cli.run, "down")
+        cli.succeed(
+            *("up", "--detach", "--nodes", "1", "--replicas", "0", "--port", str(first)),
+            *("--appendonly", "yes", "--proxy-workers", "1", option, f"{first + 2},timeout=100"),
+        )
+        node = stack.enter_context(connect(first + (option == "--redis-port")))
+        reader, writer = (
+            stack.enter_context(socket.create_connection((HOST, first + 2), WAIT_TIMEOUT_S)) for _ in range(2)
+        )
+        for connection in (reader, writer):
+            read_repeatedly(connection, REDIS_READ)
+        with disk.frozen():
+            while not node.info("persistence")["write_stall_ms"]:
+                writer.sendall(encode([b"SET", b"filler", bytes(10_000)]))
+                wait_until(
+                    lambda: is_answered(writer) or node.info("persistence")["write_stall_ms"],
+                    "a reply or a stall",
+                )
+                if is_answered(writer):
+                    expect(writer, b"+OK\r\n")
+            read_repeatedly(reader, REDIS_READ)
+            assert not is_answered(writer)
+        expect(writer, b"+OK\r\n")
+
+    run_with_disk(tmp_path / "disk", test)
+
+
 def test_full_sync_that_needs_a_file_uses_memory_during_a_stall(tmp_path: Path) -> None:
     def test(disk: DiskImage, stack: ExitStack) -> None:
         primary = start("ours", tmp_path / "primary")

@@ -1,6 +1,7 @@
 """After a crash, a full disk or both, every acknowledged write survives and the node keeps serving."""
 
 import random
+import select
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
@@ -191,6 +192,31 @@ def test_writes_that_everysec_has_acknowledged_survive_a_crash_on_a_full_disk(
             wait_until(is_refused, "writes to be refused")
             held = digest(server)
         assert_survives_crash(held, server, lambda: start_with_aof(start_subject, tmp_path, **options))
+
+
+@pytest.mark.parametrize("is_freed", [False, True], ids=["crash", "freed"])
+def test_write_beyond_the_allocated_space_is_answered_only_once_it_fits(
+    tmp_path: Path, small_disk: Path, is_freed: bool
+) -> None:
+    options = {"dir": str(small_disk), "appendfsync": "everysec"}
+    with start_with_aof(start_subject, tmp_path, **options) as server:
+        with server.connect() as wire, server.connect() as writer:
+            fill_disk(small_disk / "filler")
+            # The script logs 2 MB in the same batch as the small write.
+            burst = b"redis.call('SET', 'large', string.rep('x', 2e6)) return 7"
+            writer.send_raw(encode([b"SET", b"small", b"1"]) + encode([b"EVAL", burst, b"0"]))
+            assert writer.frames(1)[0].raw == b"+OK\r\n"
+            wait_until(lambda: info(wire, "aof_last_write_status") == "err", "the AOF write to fail")
+            assert wire.call(b"SET", b"k", b"v").raw == DISK_FULL_ERROR
+            assert wire.call(b"STRLEN", b"large").raw == b":2000000\r\n"
+            assert not select.select([writer], [], [], 0)[0]
+            if is_freed:
+                (small_disk / "ballast").unlink()
+                assert writer.frames(1)[0].raw == b":7\r\n"
+            server.process.kill()
+            server.process.wait()
+        with start_with_aof(start_subject, tmp_path, **options) as restarted, restarted.connect() as wire:
+            assert wire.call(b"GET", b"small").raw == b"$1\r\n1\r\n"
 
 
 def fill(wire: Wire) -> None:

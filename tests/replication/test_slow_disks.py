@@ -59,6 +59,13 @@ def fill_queue(primary):
         assert primary.client.set("large", VALUE)
 
 
+def exceed_allocation(primary, send):
+    """Send a write that exceeds the allocated disk space, and wait until writes are paused."""
+    wire = send(primary, b"EVAL \"redis.call('SET', 'large', string.rep('v', %d))\" 0" % len(VALUE))
+    wait_for_field(primary, "write_stall_ms", 200)
+    return wire
+
+
 def has_reply(wire):
     return bool(select.select([wire], [], [], 0)[0])
 
@@ -121,15 +128,14 @@ def test_reply_held_for_a_stalled_fsync_ends_with_the_demotion(start, start_on_d
         assert primary.client.info()["write_stall_ms"] == 0
 
 
-@pytest.mark.extended("fills a queue of 64 MiB")
-def test_full_queue_postpones_only_writes(start, start_on_disk, disk, send):
+def test_stalled_allocation_postpones_only_writes(start, start_on_disk, disk, send):
     primary, replica = start_on_disk(), start()
     replica.replicate_from(primary.port)
     primary.client.pfadd("visitors", "a")
     popper = send(primary, b"BLPOP jobs 0")
     wait_for_field(primary, "blocked_clients")
     with disk.stalled("write"):
-        fill_queue(primary)
+        large = exceed_allocation(primary, send)
         writes = {
             b"RPUSH jobs one": [b":1\r\n"],
             b"EVAL \"return redis.call('INCR', 'script')\" 0": [b":1\r\n"],
@@ -142,7 +148,8 @@ def test_full_queue_postpones_only_writes(start, start_on_disk, disk, send):
         assert (primary.client.strlen("large"), primary.client.pfcount("visitors")) == (len(VALUE), 1)
         assert primary.command("EVAL_RO", "return 7", 0) == 7
         wait_in_sync(primary, replica)
-        assert not any(map(has_reply, [popper, *wires]))
+        assert not any(map(has_reply, [popper, large, *wires]))
+    assert large.frames(1)[0].raw == b"$-1\r\n"
     for wire, replies in zip(wires, writes.values(), strict=True):
         assert [frame.raw for frame in wire.frames(len(replies))] == replies
     assert b"one" in popper.frames(1)[0].raw
@@ -151,11 +158,10 @@ def test_full_queue_postpones_only_writes(start, start_on_disk, disk, send):
     assert primary.client.mget("script", "transaction") == ["1", "1"]
 
 
-@pytest.mark.extended("fills a queue of 64 MiB")
 def test_demotion_rejects_postponed_writes_without_the_disk(start_on_disk, disk, send):
     primary = start_on_disk()
     with disk.stalled("fsync", "write"):
-        fill_queue(primary)
+        exceed_allocation(primary, send)
         writer = send(primary, b"SET postponed 1")
         wait_for_field(primary, "blocked_clients")
         primary.command("REPLICAOF", "127.0.0.1", 1)

@@ -68,7 +68,9 @@ pub fn run(
         } else if segment::is_skipped(session, args) {
             reply.raw(SKIPPED_REPLY);
             return Outcome::Done;
-        } else if session.flags.contains(SessionFlags::NO_DISK_WAIT) && core.server.writes_wait_for_disk() {
+        } else if session.flags.contains(SessionFlags::NO_DISK_WAIT)
+            && disk_wait::may_wait(core, session, args, prepared)
+        {
             return disk_wait::run_or_refuse(core, session, reply, args, prepared);
         }
     }

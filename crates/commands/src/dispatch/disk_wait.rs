@@ -11,6 +11,13 @@ use super::proxy_link::is_memcached_request;
 use super::{PreparedRequest, ReplyStart, finish, own_link, run_plain, run_with_token, segment};
 use crate::Outcome;
 
+/// Returns whether the request must run through [`run_or_refuse`].
+#[inline]
+pub(super) fn may_wait(core: &Core, session: &Session, args: Args<'_>, prepared: &PreparedRequest) -> bool {
+    let flags = prepared.entry.map_or(Flags::empty(), |entry| entry.spec.flags);
+    core.server.writes_wait_for_disk() || core.server.may_wait_for_space(session, args, flags)
+}
+
 /// Runs a request while writes wait for the disk, unless it would wait too.
 #[inline(never)]
 pub(super) fn run_or_refuse(

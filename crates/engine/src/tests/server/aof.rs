@@ -28,7 +28,7 @@ fn try_start(scratch: &TempDir, settings: &[(&str, &str)]) -> Result<Node, Start
     Ok(node)
 }
 
-/// Runs each command and flushes it to the AOF. Returns the length of the incremental file after each one.
+/// Runs each command and flushes it to the AOF. Returns the file offset at which each one ends.
 fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
     lines
         .iter()
@@ -37,7 +37,9 @@ fn append(node: &mut Node, lines: &[&str]) -> Vec<u64> {
             node.core.server.flush_aof();
             let server = &mut node.core.server;
             server.persistence.aof.drain(&server.stream.log);
-            fs::metadata(incremental_path(node, 1)).unwrap().len()
+            let bytes = fs::read(incremental_path(node, 1)).unwrap();
+            let last_line = bytes[..bytes.len() - 1].rsplit(|byte| *byte == b'\n').next().unwrap();
+            (bytes.len() - if last_line.starts_with(b"#SUM:") { last_line.len() + 1 } else { 0 }) as u64
         })
         .collect()
 }
@@ -169,8 +171,10 @@ fn startup_fails_on_a_damaged_or_missing_aof() {
     append(&mut first, &["SET a 1", "SET b 2"]);
     let path = incremental_path(&first, 1);
     crate::loading::stop_aof(&mut first.core);
-    let mut bytes = fs::read(&path).unwrap();
+    let text = fs::read_to_string(&path).unwrap();
     // Work on the commands between the position markers.
+    let mut bytes =
+        text.split_inclusive('\n').filter(|line| !line.starts_with("#SUM:")).collect::<String>().into_bytes();
     let start = bytes.iter().position(|byte| *byte == b'*').unwrap();
     bytes.truncate(bytes.iter().rposition(|byte| *byte == b'#').unwrap());
     let message = |result: Result<Node, StartError>| result.err().unwrap().to_string();
@@ -209,7 +213,7 @@ fn legacy_aof_is_adopted_as_the_base() {
 }
 
 #[test]
-fn load_errors_from_corrupt_bytes_include_the_offset() {
+fn any_corrupt_byte_of_a_command_fails_the_load_with_its_offset() {
     let scratch = TempDir::new();
     let mut first = start_node(&scratch);
     append(&mut first, &["SET key value", "RPUSH list a b c"]);
@@ -220,10 +224,10 @@ fn load_errors_from_corrupt_bytes_include_the_offset() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x80;
         fs::write(&path, &damaged).unwrap();
-        // If startup succeeds, the flipped byte was in a value, or it made a length too large so that the
-        // rest is read as that value.
-        if let Err(error) = try_start(&scratch, &[]) {
-            assert!(error.to_string().contains(" at offset "), "{error}");
+        match try_start(&scratch, &[]) {
+            Err(error) => assert!(error.to_string().contains(" at offset "), "{error}"),
+            // The flipped byte was in an annotation.
+            Ok(mut node) => node.expect(&[("GET key", "$5\r\nvalue\r\n"), ("LINDEX list 2", "$1\r\nc\r\n")]),
         }
     }
 }

@@ -168,6 +168,11 @@ impl Appender {
         Ok(())
     }
 
+    /// Returns the disk space that is allocated after the end of the file.
+    pub(super) fn headroom_bytes(&self) -> u64 {
+        self.allocated_end.saturating_sub(self.written.length)
+    }
+
     /// Frees the headroom.
     ///
     /// # Errors
@@ -182,10 +187,15 @@ impl Appender {
 
     /// Joins the leading small chunks, if there are several. Returns their bytes and their number.
     fn coalesce(&self) -> Option<(Vec<u8>, usize)> {
+        // The rollback of a write beyond the headroom would free the space of the chunks that fit.
+        let bytes_max = match self.headroom_bytes() {
+            0 => COALESCE_BYTES_MAX,
+            headroom_bytes => COALESCE_BYTES_MAX.min(headroom_bytes as usize),
+        };
         let mut total_bytes = 0;
         let fits = |chunk: &&Arc<Chunk>| {
             total_bytes += chunk.bytes.len();
-            total_bytes <= COALESCE_BYTES_MAX
+            total_bytes <= bytes_max
         };
         let parts: Vec<&[u8]> =
             self.unwritten.iter().take_while(fits).map(|chunk| &chunk.bytes[..]).collect();

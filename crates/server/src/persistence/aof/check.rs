@@ -39,7 +39,7 @@ pub enum Corruption {
     Missing,
     Io(io::Error),
     Rdb(RdbError),
-    /// The file contains bytes that are not a valid command.
+    /// The file contains bytes that are not a valid command, or that do not match their checksum.
     Commands(ReplayError),
     /// The file ends in the middle of a command or transaction.
     Truncated,
@@ -134,11 +134,17 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
     }
     let mut scan = Scan::new(start);
     let result = scan.read(&mut file).map_err(Corruption::Io)?;
+    let is_torn = result.is_err() && scan.reader().is_torn_write(path).map_err(Corruption::Io)?;
+    if let Some(error) = result.as_ref().err().filter(|error| error.offset < scan.reader().offset()) {
+        // A wrong checksum invalidates commands that the scan has already counted.
+        scan = Scan::new(start);
+        scan.read_until(&mut file, error.offset).map_err(Corruption::Io)?.map_err(Corruption::Commands)?;
+    }
     (report.valid_bytes, report.commands) = (scan.valid_bytes(), scan.commands);
     report.time_range = scan.reader().time_range();
     report.position = scan.reader().position_tracker().position_at(report.valid_bytes, is_exclusive);
     match result {
-        Err(_) if scan.reader().is_torn_write(path).map_err(Corruption::Io)? => Err(Corruption::Truncated),
+        Err(_) if is_torn => Err(Corruption::Truncated),
         Err(error) => Err(Corruption::Commands(error)),
         Ok(()) if scan.is_complete() => Ok(()),
         Ok(()) => {
@@ -169,6 +175,8 @@ mod tests {
 
     use pycluster_testing::TempDir;
 
+    use super::super::checksum::Segment;
+    use super::super::reader::CommandReader;
     use super::*;
 
     const SET: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
@@ -197,7 +205,12 @@ mod tests {
             ("SET k v\r\n", false),
             (EXEC, false),
             (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\nk\r\n{SET}{EXEC}{SET}#TS:4\r\n"), false),
-            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\n{SET}{SET}and more of the key"), true),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\n{SET}and more of the key"), true),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\nk\r\n{SET}*3\r\n$3"), false),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\nk\r\n{SET}*3\0\0"), false),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$999\r\nk\r\n{SET}{SET}garbage"), false),
+            (&*format!("*2\r\n$3\r\nDEL\r\n$40\r\nk\r\n{SET}{}", "\0".repeat(99)), false),
+            ("*2\r\n$3\r\nDEL\r\n$999\r\nk\r\n#SUM:20:00000000\r\n", false),
             (&*format!("{MULTI}{MULTI}{EXEC}"), false),
         ] {
             let text = format!("{good}{tail}");
@@ -211,6 +224,37 @@ mod tests {
                 "{tail}"
             );
             assert_eq!(&contents, if is_truncated { &good } else { &text });
+        }
+    }
+
+    /// Returns `text` with its checksum.
+    fn summed(text: &str) -> String {
+        let mut segment = Segment::default();
+        segment.add(text.as_bytes());
+        format!("{text}{}", String::from_utf8(segment.finish().encode()).unwrap())
+    }
+
+    #[test]
+    fn changed_byte_invalidates_its_segment_and_the_open_transaction() {
+        let first = summed(&format!("{SET}{MULTI}"));
+        let text = format!("{first}{}", summed(&format!("#TS:1\r\n{SET}{EXEC}").replace('v', "w")));
+        assert!(check_text(&text, false).0.is_loadable());
+        let (report, _) = check_text(&text.replace('w', "x"), true);
+        let damage = report.corruption.unwrap().to_string();
+        assert_eq!(damage, format!("wrong checksum for the 48 bytes at offset {}", first.len()));
+        assert_eq!((report.valid_bytes, report.is_fixed), (SET.len() as u64, false));
+    }
+
+    #[test]
+    fn checksums_are_verified_at_any_chunk_boundary_unless_a_command_was_removed() {
+        let text = summed(&format!("{SET}#TS:1\r\n{SET}")) + &summed(SET);
+        let changed = text.replacen('v', "w", 1);
+        for size in 1..text.len() {
+            let loads = |text: &str| {
+                let mut reader = CommandReader::new(7);
+                text.as_bytes().chunks(size).all(|chunk| reader.feed(chunk, &mut |_, _| Ok(())).is_ok())
+            };
+            assert!(loads(&text) && loads(&text[SET.len()..]) && !loads(&changed), "{size}");
         }
     }
 

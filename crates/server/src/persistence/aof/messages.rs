@@ -145,6 +145,10 @@ pub(super) struct Progress {
     /// The stream offsets up to which data has been written, and up to which it has been fsynced.
     pub written: AtomicU64,
     pub synced: AtomicU64,
+    /// The stream offset up to which the data is written or has disk space.
+    pub allocated: AtomicU64,
+    /// The end of the latest write whose reply waits for `allocated`.
+    pub awaited: AtomicU64,
     /// Total size of the base and the incremental files.
     pub(crate) size_bytes: AtomicU64,
     /// The number of times that a due fsync was delayed by the disk or by `no-appendfsync-on-rewrite`.

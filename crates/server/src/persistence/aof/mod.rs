@@ -8,6 +8,7 @@
 mod annotations;
 mod appender;
 mod check;
+mod checksum;
 mod convert;
 mod directory;
 mod errors;

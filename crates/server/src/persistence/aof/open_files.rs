@@ -13,6 +13,7 @@ use pycluster_config::FsyncPolicy;
 use pycluster_system::log_lines;
 
 use super::appender::{Appender, SharedFile, SyncPoint};
+use super::checksum::Segment;
 use super::directory::Directory;
 use super::manifest::BaseFormat;
 use super::messages::{Chunk, Event, Progress, RewriteId, Shared};
@@ -24,12 +25,16 @@ pub(super) const FSYNC_INTERVAL_US: u64 = 1_000_000;
 const MEASUREMENTS_PER_FREE_SPACE: u64 = 64;
 const MEASUREMENT_INTERVAL_BYTES_MIN: u64 = 256 << 10;
 const MEASUREMENT_INTERVAL_BYTES_MAX: u64 = 16 << 20;
-/// Unless replies wait for the fsync, space is allocated ahead for the writes that are acknowledged before the data
-/// thread learns of a full disk. This headroom covers several of the largest batches, within a share of the free space.
+/// Unless replies wait for the fsync, space is allocated ahead, and a write is acknowledged only once its bytes have
+/// space. This headroom covers several of the largest batches, within a share of the free space.
 pub(super) const HEADROOM_BYTES_MIN: u64 = 256 << 10;
 const HEADROOM_BYTES_MAX: u64 = 8 << 20;
 const HEADROOM_BATCHES: u64 = 8;
 const FREE_BYTES_PER_HEADROOM_BYTE: u64 = 64;
+/// This part of the headroom is left for annotations, which stream offsets do not count.
+const ANNOTATIONS_BYTES: u64 = 16 << 10;
+/// A checksum precedes each fsync, and also ends a segment of this size.
+const SEGMENT_BYTES_MAX: u64 = 1 << 20;
 
 /// The writer thread's state from one start of the AOF until the next stop.
 pub(super) struct OpenFiles {
@@ -41,6 +46,11 @@ pub(super) struct OpenFiles {
     earlier_files_bytes: u64,
     /// The stream offset at the end of the latest chunk.
     end: u64,
+    /// The bytes since the latest checksum, which are the same in both files, and the stream offset before them.
+    segment: Segment,
+    summed_end: u64,
+    /// The listed file has earlier bytes, from which an empty checksum must separate the first segment.
+    follows_earlier_bytes: bool,
     fsync: FsyncPolicy,
     is_fsync_suspended: bool,
     /// An fsync must start as soon as the sync thread is idle.
@@ -94,11 +104,15 @@ impl OpenFiles {
         let progress = Arc::<Progress>::default();
         progress.written.store(offset, Ordering::Relaxed);
         progress.synced.store(offset, Ordering::Relaxed);
+        progress.allocated.store(u64::MAX, Ordering::Relaxed);
         Self {
             listed: None,
             rewritten: None,
             earlier_files_bytes: 0,
             end: offset,
+            segment: Segment::default(),
+            summed_end: offset,
+            follows_earlier_bytes: false,
             fsync,
             is_fsync_suspended: false,
             is_sync_due: false,
@@ -135,6 +149,9 @@ impl OpenFiles {
         let total_bytes = sizes.sum::<io::Result<u64>>()?;
         let mut files = Self::new(fsync, offset);
         files.list(Appender::new(Arc::new(file), length, offset), total_bytes - length);
+        files.follows_earlier_bytes = length > 0;
+        files.keep_headroom(0, 0);
+        files.progress.allocated.store(files.allocated_offset(), Ordering::Relaxed);
         Ok(files)
     }
 
@@ -146,7 +163,8 @@ impl OpenFiles {
     }
 
     /// Makes a final attempt to write all chunks, and returns the files, which still need an fsync.
-    pub(super) fn close(self, shared: &Shared) -> impl Iterator<Item = SharedFile> {
+    pub(super) fn close(mut self, shared: &Arc<Shared>) -> impl Iterator<Item = SharedFile> {
+        self.sum_new_commands(shared);
         self.listed.into_iter().chain(self.rewritten).map(|mut file| {
             if let Err(error) =
                 file.flush(false, &shared.write_latency).and_then(|()| file.release_headroom())
@@ -158,8 +176,32 @@ impl OpenFiles {
     }
 
     /// Queues a chunk. Before the first rewrite there is no file, and the base will contain the chunk's changes.
-    pub(super) fn push(&mut self, chunk: Chunk) {
+    pub(super) fn push(&mut self, chunk: Chunk, shared: &Arc<Shared>) {
+        if std::mem::take(&mut self.follows_earlier_bytes) {
+            self.end_segment(shared);
+        }
+        // The markers of a clean stop must be the last lines, so checksums precede annotations.
+        if chunk.end == self.end || self.segment.len() >= SEGMENT_BYTES_MAX {
+            self.sum_new_commands(shared);
+        }
         self.end = chunk.end;
+        self.segment.add(&chunk.bytes);
+        self.enqueue(chunk);
+    }
+
+    fn sum_new_commands(&mut self, shared: &Arc<Shared>) {
+        if self.summed_end < self.end {
+            self.end_segment(shared);
+        }
+    }
+
+    fn end_segment(&mut self, shared: &Arc<Shared>) {
+        self.summed_end = self.end;
+        let line = self.segment.finish().encode();
+        self.enqueue(Chunk::new(line, self.end, shared));
+    }
+
+    fn enqueue(&mut self, chunk: Chunk) {
         let chunk = Arc::new(chunk);
         self.listed.iter_mut().chain(&mut self.rewritten).for_each(|file| file.push(Arc::clone(&chunk)));
     }
@@ -193,7 +235,10 @@ impl OpenFiles {
         self.headroom_bytes_max = (free_bytes / FREE_BYTES_PER_HEADROOM_BYTE).min(HEADROOM_BYTES_MAX);
     }
 
-    pub(super) fn begin_rewrite(&mut self, file: SharedFile) {
+    pub(super) fn begin_rewrite(&mut self, file: SharedFile, shared: &Arc<Shared>) {
+        if self.segment.len() > 0 {
+            self.end_segment(shared);
+        }
         self.rewritten = Some(Appender::new(file, 0, self.end));
     }
 
@@ -227,7 +272,11 @@ impl OpenFiles {
     }
 
     /// Writes the queued chunks, unless a failed write is not yet due for its retry.
-    pub(super) fn write(&mut self, now_us: u64, shared: &Shared) {
+    pub(super) fn write(&mut self, now_us: u64, shared: &Arc<Shared>) {
+        let is_period_over = now_us >= self.sync_timer_us + FSYNC_INTERVAL_US;
+        if is_period_over || self.is_sync_due || self.fsync == FsyncPolicy::Always {
+            self.sum_new_commands(shared);
+        }
         for failure in
             self.write_failure.iter_mut().chain(&mut self.sync_failure).chain(&mut self.headroom_failure)
         {
@@ -240,8 +289,9 @@ impl OpenFiles {
             let _ = file.flush(false, &shared.write_latency);
         }
         let written = self.current().map_or(self.end, |file| file.written().offset);
-        let batch_bytes = written.saturating_sub(self.progress.written.swap(written, Ordering::Relaxed));
-        self.keep_headroom(batch_bytes, now_us);
+        let written_before = self.progress.written.swap(written, Ordering::Relaxed);
+        self.keep_headroom(written.saturating_sub(written_before), now_us);
+        self.publish_allocation(written_before, shared);
         let size_bytes = self.earlier_files_bytes + self.current().map_or(0, Appender::len);
         self.progress.size_bytes.store(size_bytes, Ordering::Relaxed);
         // With `no-appendfsync-on-rewrite`, replies do not wait for the disk during a snapshot, even under
@@ -271,11 +321,44 @@ impl OpenFiles {
         if self.headroom_failure.as_ref().is_some_and(|failure| failure.retry_at_us.is_some()) {
             return;
         }
-        let wanted_bytes = (HEADROOM_BATCHES * batch_bytes).min(self.headroom_bytes_max);
+        // A busy node thus has enough headroom for a short stall of the disk.
+        let log_bytes = self.listed.as_ref().map_or(0, Appender::len);
+        let wanted_bytes = (HEADROOM_BATCHES * batch_bytes).max(log_bytes / 2).min(self.headroom_bytes_max);
         self.headroom_bytes = self.headroom_bytes.max(wanted_bytes);
-        let file = self.listed.as_mut().filter(|_| self.fsync != FsyncPolicy::Always);
-        let error = file.and_then(|file| file.keep_headroom(self.headroom_bytes).err());
+        if self.fsync == FsyncPolicy::Always {
+            self.headroom_failure = None;
+            return;
+        }
+        let error = self.listed.as_mut().and_then(|file| file.keep_headroom(self.headroom_bytes).err());
         self.headroom_failure = error.map(|error| Failure::new(error, now_us));
+        let is_installing = self.is_installing();
+        if let Some(file) = self.rewritten.as_mut().filter(|_| is_installing) {
+            // After an error, replies wait until the installation has freed the old files.
+            let _ = file.keep_headroom(self.headroom_bytes);
+        }
+    }
+
+    fn is_installing(&self) -> bool {
+        self.install.is_some() || matches!(self.running, Some(RunningJob::Install(_)))
+    }
+
+    /// Returns the stream offset up to which every file that the manifest may list has disk space.
+    fn allocated_offset(&self) -> u64 {
+        let files = self.listed.iter().chain(self.rewritten.iter().filter(|_| self.is_installing()));
+        let ends =
+            files.map(|it| it.written().offset + it.headroom_bytes().saturating_sub(ANNOTATIONS_BYTES));
+        ends.min().unwrap_or(u64::MAX)
+    }
+
+    /// Wakes the data thread if a reply has been waiting for this write or this allocation.
+    fn publish_allocation(&self, written_before: u64, shared: &Shared) {
+        let (progress, allocated) = (&self.progress, self.allocated_offset());
+        let allocated_before = progress.allocated.swap(allocated, Ordering::SeqCst);
+        let has_advanced =
+            allocated > allocated_before || progress.written.load(Ordering::Relaxed) > written_before;
+        if has_advanced && written_before.min(allocated_before) < progress.awaited.load(Ordering::SeqCst) {
+            shared.waker.wake();
+        }
     }
 
     fn report_failure(&mut self, shared: &Shared) {

@@ -8,6 +8,7 @@ use std::path::Path;
 use pycluster_resp::{Args, Parser, Progress, RequestLimits};
 
 use super::annotations::{Annotation, parse_compression, parse_timestamp, scan_annotation};
+use super::checksum::{Checksum, Segment};
 use super::later_commands::has_later_commands;
 use super::position::PositionTracker;
 use super::zero_tail::ends_in_zeros;
@@ -25,7 +26,7 @@ const PENDING_CAPACITY_MAX: usize = 4 << 20;
 /// A malformed command, or a command that cannot be executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayError {
-    /// The file offset at which the command begins.
+    /// The file offset at which the command begins, or the segment whose checksum does not match.
     pub offset: u64,
     pub reason: String,
 }
@@ -52,6 +53,11 @@ pub struct CommandReader {
     consumed_bytes: u64,
     /// The file offset of the next command.
     offset: u64,
+    /// The file offset of the next chunk.
+    fed_offset: u64,
+    /// The checksum of the current segment up to `summed_offset`.
+    segment: Segment,
+    summed_offset: u64,
     position: PositionTracker,
     /// The first and last timestamp annotations so far, in Unix seconds.
     time_range: Option<(i64, i64)>,
@@ -62,7 +68,7 @@ pub struct CommandReader {
 impl CommandReader {
     /// Creates a reader that starts at file offset `offset`.
     pub fn new(offset: u64) -> Self {
-        Self { offset, ..Self::default() }
+        Self { offset, fed_offset: offset, summed_offset: offset, ..Self::default() }
     }
 
     /// Returns the file offset just after the last complete command or annotation.
@@ -96,6 +102,10 @@ impl CommandReader {
     /// # Errors
     /// Fails if the file cannot be read.
     pub fn is_torn_write(&self, path: &Path) -> io::Result<bool> {
+        Ok(self.ends_in_zeros(path)? && !has_later_commands(path, self.offset)?)
+    }
+
+    pub(super) fn ends_in_zeros(&self, path: &Path) -> io::Result<bool> {
         ends_in_zeros(path, self.offset, &LIMITS)
     }
 
@@ -112,31 +122,66 @@ impl CommandReader {
     /// Consumes the next chunk and calls `handle` for each command that is now complete.
     ///
     /// # Errors
-    /// Returns [`ReplayError`] at the first malformed or rejected command. All earlier commands have been
-    /// handled.
+    /// Returns [`ReplayError`] at the first malformed or rejected command, or wrong checksum. All earlier
+    /// commands have been handled.
     pub fn feed(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<(), ReplayError> {
         let mut pending = std::mem::take(&mut self.pending);
         if pending.is_empty() {
-            let unconsumed = self.process_complete_commands(bytes, handle)?;
+            let unconsumed = self.process_complete_commands(bytes, bytes, handle)?;
             pending.extend_from_slice(&bytes[unconsumed]);
         } else {
             pending.extend_from_slice(bytes);
-            let unconsumed = self.process_complete_commands(&pending, handle)?;
+            let unconsumed = self.process_complete_commands(&pending, bytes, handle)?;
             pending.truncate(unconsumed.end);
             pending.drain(..unconsumed.start);
             if pending.is_empty() && pending.capacity() > PENDING_CAPACITY_MAX {
                 pending = Vec::new();
             }
         }
-        self.pending = pending;
+        let end = self.fed_offset + bytes.len() as u64;
+        // An incomplete annotation may turn out to be a checksum, which is not part of a segment.
+        if pending.first() != Some(&b'#') {
+            self.sum_until(end, bytes);
+        }
+        (self.pending, self.fed_offset) = (pending, end);
         Ok(())
     }
 
-    /// Handles all complete commands in `bytes`. Returns the range that must be passed again in front of the
-    /// next chunk.
+    /// Extends the segment to file offset `end` with bytes of the latest `chunk`.
+    fn sum_until(&mut self, end: u64, chunk: &[u8]) {
+        if end > self.summed_offset {
+            let index = |offset: u64| (offset - self.fed_offset) as usize;
+            self.segment.add(&chunk[index(self.summed_offset)..index(end)]);
+            self.summed_offset = end;
+        }
+    }
+
+    /// Consumes the complete annotation at the current offset.
+    fn handle_annotation(&mut self, line: &[u8]) -> Result<(), ReplayError> {
+        match Checksum::parse(line) {
+            Some(stored) if stored.contradicts(self.segment.finish()) => {
+                let reason = format!("wrong checksum for the {} bytes", stored.length);
+                return Err(ReplayError { offset: self.offset - stored.length, reason });
+            }
+            Some(_) => {}
+            None => self.segment.add(line),
+        }
+        self.position.on_annotation(line, self.offset);
+        if let Some(unix_s) = parse_timestamp(line) {
+            self.time_range = Some((self.time_range.map_or(unix_s, |(first, _)| first), unix_s));
+        }
+        self.compression = parse_compression(line).or(self.compression);
+        self.offset += line.len() as u64;
+        self.summed_offset = self.offset;
+        Ok(())
+    }
+
+    /// Handles all complete commands in `bytes`, which end with `chunk`. Returns the range that must be passed
+    /// again in front of the next chunk.
     fn process_complete_commands(
         &mut self,
         bytes: &[u8],
+        chunk: &[u8],
         handle: &mut Handler<'_>,
     ) -> Result<Range<usize>, ReplayError> {
         let mut at = 0;
@@ -144,21 +189,18 @@ impl CommandReader {
             let remaining = &bytes[at..];
             match remaining.first() {
                 None => return Ok(at..at),
-                Some(b'#') => match scan_annotation(remaining) {
-                    Annotation::Complete(length) => {
-                        self.position.on_annotation(&remaining[..length], self.offset);
-                        if let Some(unix_s) = parse_timestamp(&remaining[..length]) {
-                            self.time_range =
-                                Some((self.time_range.map_or(unix_s, |(first, _)| first), unix_s));
+                Some(b'#') => {
+                    self.sum_until(self.offset, chunk);
+                    match scan_annotation(remaining) {
+                        Annotation::Complete(length) => {
+                            self.handle_annotation(&remaining[..length])?;
+                            at += length;
+                            continue;
                         }
-                        self.compression = parse_compression(&remaining[..length]).or(self.compression);
-                        at += length;
-                        self.offset += length as u64;
-                        continue;
+                        Annotation::Partial => return Ok(at..bytes.len()),
+                        Annotation::TooLong => return Err(self.error("unterminated annotation".to_owned())),
                     }
-                    Annotation::Partial => return Ok(at..bytes.len()),
-                    Annotation::TooLong => return Err(self.error("unterminated annotation".to_owned())),
-                },
+                }
                 Some(b'*') => {}
                 Some(other) => {
                     let reason = format!("expected '*' at the start of a command, got byte 0x{other:02x}");

@@ -27,7 +27,13 @@ impl Scan {
     /// # Errors
     /// Fails if the file cannot be read.
     pub(super) fn read(&mut self, file: &mut File) -> io::Result<Result<(), ReplayError>> {
-        file.seek(SeekFrom::Start(self.reader.offset()))?;
+        self.read_until(file, u64::MAX)
+    }
+
+    /// Like [`Scan::read`], but stops at file offset `end`.
+    pub(super) fn read_until(&mut self, file: &mut File, end: u64) -> io::Result<Result<(), ReplayError>> {
+        let start = file.seek(SeekFrom::Start(self.reader.offset()))?;
+        let mut file = file.take(end - start);
         let mut buffer = Vec::with_capacity(READ_CHUNK_BYTES as usize);
         loop {
             buffer.clear();

@@ -17,6 +17,11 @@ impl WriteStall {
             .map(|offset| self.fsync_wait.filter(|wait| wait.0 == offset).unwrap_or((offset, now_us)));
     }
 
+    /// Returns how long replies have been waiting without progress.
+    pub(super) fn reply_wait_us(&self, now_us: u64) -> u64 {
+        self.fsync_wait.map_or(0, |(_, since_us)| now_us.saturating_sub(since_us))
+    }
+
     /// Returns the duration of the longer wait, or 0 if no write waits.
     pub(super) fn duration_us(&self, now_us: u64) -> u64 {
         let starts = self.queue_full_since_us.into_iter().chain(self.fsync_wait.map(|wait| wait.1));

@@ -30,6 +30,9 @@ const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// end of the file.
 pub(super) const MARKER_INTERVAL_BYTES: u64 = 16 << 20;
 
+/// A wait for disk space of this duration is no longer explained by the scheduling of the writer thread.
+const SPACE_STALL_US: u64 = 100_000;
+
 /// The data thread's handle to the AOF. Only [`Aof::resume`] and [`Aof::drain`] wait for the disk.
 #[derive(Debug, Default)]
 pub struct Aof {
@@ -40,6 +43,8 @@ pub struct Aof {
     fsync: FsyncPolicy,
     /// The stream offset up to which data has been passed to the writer thread.
     submitted_offset: u64,
+    /// The stream offset after the latest write of a client.
+    last_write_end: u64,
     /// The value of `submitted_offset` at the latest [`Aof::request_fsync`].
     fsync_requested_offset: u64,
     /// The start of the current batch, in microseconds on the monotonic clock.
@@ -116,6 +121,7 @@ impl Aof {
         self.threads()?.send(WriterRequest::Start(Box::new(files), directory));
         (self.fsync, self.submitted_offset, self.awaits_first_rewrite, self.fsync_suspended) =
             (fsync, offset, !has_files, false);
+        self.last_write_end = offset;
         self.timestamps.begin_file();
         self.progress = Some(progress);
         Ok(())
@@ -147,7 +153,7 @@ impl Aof {
     #[inline]
     pub(crate) fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
         let new_bytes = log.end() - self.submitted_offset;
-        if self.fsync == FsyncPolicy::Always || new_bytes >= BATCH_BYTES_MAX {
+        if self.fsync == FsyncPolicy::Always || new_bytes >= BATCH_BYTES_MAX || self.lacks_space(log.end()) {
             return true;
         }
         let due = now_us >= self.batch_started_us + BATCH_DELAY_US_MAX;
@@ -168,15 +174,43 @@ impl Aof {
     /// Passes all new stream data to the writer thread.
     #[inline]
     pub(crate) fn flush_to_writer(&mut self, log: &Log) {
-        if self.is_enabled() && log.end() > self.submitted_offset {
-            let end = log.end();
+        if self.lacks_space(log.end()) {
+            self.flush_until(log, self.last_write_end);
+        }
+        self.flush_until(log, log.end());
+    }
+
+    /// Records a client's write, which ends the stream. Returns true if its reply must wait for disk space.
+    #[inline]
+    pub(crate) fn record_write(&mut self, log: &Log) -> bool {
+        let previous_end = std::mem::replace(&mut self.last_write_end, log.end());
+        let lacks_space = self.lacks_space(log.end());
+        if lacks_space {
+            // A chunk is written completely or not at all, so the writes that have space get their own.
+            self.flush_until(log, previous_end);
+            self.progress().inspect(|progress| progress.awaited.store(log.end(), Ordering::SeqCst));
+        }
+        lacks_space
+    }
+
+    /// Returns true if replies do not wait for the fsync, and the stream up to `offset` has no disk space yet.
+    #[inline]
+    pub(crate) fn lacks_space(&self, offset: u64) -> bool {
+        self.fsync != FsyncPolicy::Always && offset > self.durable_offset()
+    }
+
+    fn flush_until(&mut self, log: &Log, end: u64) {
+        if self.is_enabled() && end > self.submitted_offset {
             if !log.contains_offset(self.submitted_offset) {
                 // The log was trimmed too early, which is a bug. A rewrite restores the missing data.
                 self.rewrites.request_repair();
             }
             let mut bytes = self.timestamps.take_annotation().map(String::into_bytes).unwrap_or_default();
-            bytes.reserve_exact((end - self.submitted_offset) as usize);
-            log.chunks_from(self.submitted_offset).for_each(|piece| bytes.extend_from_slice(piece));
+            let length = bytes.len() + (end - self.submitted_offset) as usize;
+            bytes.reserve_exact(length - bytes.len());
+            for piece in log.chunks_from(self.submitted_offset) {
+                bytes.extend_from_slice(&piece[..piece.len().min(length - bytes.len())]);
+            }
             if let Some(position) = self
                 .last_marker
                 .as_mut()
@@ -213,11 +247,21 @@ impl Aof {
         self.is_enabled() && self.threads.as_ref().is_some_and(|threads| threads.shared.is_queue_full())
     }
 
-    /// Records whether writes are waiting for the disk. A replica's stream never waits for an fsync.
+    /// Returns true if replies have waited for disk space for so long that further writes should not run.
+    #[inline]
+    pub(crate) fn is_allocation_stalled(&self, now_us: u64) -> bool {
+        self.lacks_space(self.submitted_offset) && self.stall.reply_wait_us(now_us) >= SPACE_STALL_US
+    }
+
+    /// Records whether writes are waiting for the disk. A replica's stream never waits for an fsync or for space.
     #[inline]
     pub(crate) fn update_stall(&mut self, is_queue_full: bool, is_primary: bool, now_us: u64) {
-        let awaited =
-            Some(self.durable_offset()).filter(|offset| is_primary && *offset < self.submitted_offset);
+        let awaited = Some(self.durable_offset()).filter(|offset| {
+            // A full disk is an error instead of a stall.
+            is_primary
+                && *offset < self.submitted_offset
+                && (self.defers_replies() || self.failure().is_none())
+        });
         self.stall.update(is_queue_full, awaited, now_us);
     }
 
@@ -276,9 +320,14 @@ impl Aof {
         self.is_enabled() && self.fsync == FsyncPolicy::Always
     }
 
-    /// Returns the offset up to which replies may be sent without waiting for an fsync.
+    /// Returns the offset up to which replies may be sent without waiting for an fsync or for disk space.
+    #[inline]
     pub(crate) fn durable_offset(&self) -> u64 {
-        if self.defers_replies() { self.synced_offset() } else { u64::MAX }
+        match self.progress() {
+            None => u64::MAX,
+            Some(_) if self.fsync == FsyncPolicy::Always => self.synced_offset(),
+            Some(progress) => progress.allocated.load(Ordering::SeqCst),
+        }
     }
 
     /// Returns the offset up to which the stream has been fsynced, or 0 if the AOF is disabled.
@@ -382,6 +431,7 @@ impl Aof {
         self.append(bytes);
     }
 
+    #[inline]
     fn progress(&self) -> Option<&Progress> {
         self.progress.as_deref()
     }

@@ -60,12 +60,14 @@ impl Writer {
                 self.jobs.push_back(Job::Install { id, format, incremental: None });
             }
             (WriterRequest::Install(id, format), Some(files)) => files.request_install(id, format),
-            (WriterRequest::Append(chunk), Some(files)) => files.push(chunk),
+            (WriterRequest::Append(chunk), Some(files)) => files.push(chunk, &self.shared),
             (WriterRequest::SetFsync(fsync), Some(files)) => files.set_fsync(fsync),
             (WriterRequest::SuspendFsync(suspend), Some(files)) => files.suspend_fsync(suspend),
             (WriterRequest::MeasureSpace, Some(files)) => files.request_measurement(),
             (WriterRequest::MarkExclusive, Some(files)) => files.mark_exclusive(),
-            (WriterRequest::BeginRewrite(file), Some(files)) => files.begin_rewrite(Arc::new(file)),
+            (WriterRequest::BeginRewrite(file), Some(files)) => {
+                files.begin_rewrite(Arc::new(file), &self.shared)
+            }
             // The remaining requests apply only to an enabled AOF.
             (_, None) => {}
         }

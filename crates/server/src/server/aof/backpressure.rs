@@ -1,14 +1,17 @@
-//! Postpones writes while the AOF's queue is full, and reports how slow the disk is.
+//! Postpones writes while the AOF's queue is full or its disk space is used up, and reports how slow the disk is.
 
 use pycluster_protocol::Flags;
+use pycluster_resp::Args;
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::clock::monotonic_us;
 
-use crate::clients::WritePause;
+use crate::clients::{Session, WritePause};
 use crate::server::Server;
 
 /// From this delay on, the disk makes the node a poor candidate for promotion.
 const SLOW_DISK_MS: u64 = 250;
+/// The allowance for what a request logs in addition to its arguments, such as the effects of a script.
+const SIDE_EFFECT_BYTES: u64 = 32 << 10;
 
 impl Server {
     /// Pauses writes while the AOF's or a snapshot's queue is full, and resumes them afterwards. Call after each
@@ -18,6 +21,7 @@ impl Server {
         let is_full = self.check_snapshot_queue(keyspace) || self.persistence.aof.is_queue_full();
         let aof = &mut self.persistence.aof;
         aof.update_stall(is_full, !self.replication.is_replica(), self.now.monotonic_us);
+        let is_full = is_full || aof.is_allocation_stalled(self.now.monotonic_us);
         let pauses = &mut self.waiting.pauses;
         // A running script cannot wait, and its writes need lazy expiry, which a pause stops.
         if is_full == pauses.writes.contains(WritePause::DISK) || self.scripting.scripts.is_busy() {
@@ -28,6 +32,18 @@ impl Server {
         } else {
             pauses.resume_writes(WritePause::DISK, &mut self.clients, keyspace);
         }
+    }
+
+    /// Returns whether a request, if it writes, could exceed the disk space that the AOF has allocated.
+    #[inline]
+    pub fn may_wait_for_space(&self, session: &Session, args: Args<'_>, flags: Flags) -> bool {
+        let (aof, end) = (&self.persistence.aof, self.stream.log.end() + SIDE_EFFECT_BYTES);
+        let queued_bytes = || session.transaction.as_ref().map_or(0, |queued| queued.len_bytes() as u64);
+        aof.is_enabled()
+            && !flags.contains(Flags::READONLY)
+            && aof.lacks_space(end + args.wire_bytes() + queued_bytes())
+            // After a write error, the request is refused at once.
+            && !(flags.contains(Flags::WRITE) && aof.failure().is_some())
     }
 
     /// Returns whether a client's command with these flags must wait until the queue has capacity.

@@ -43,6 +43,9 @@ impl Server {
         let mut durability = self.durability_of(session);
         durability.on_other_host &= !has_run_read(session);
         durability.on_other_host |= std::mem::take(&mut session.awaits_remote_replica);
+        if offset == UNASSIGNED_OFFSET && self.persistence.aof.is_enabled() && may_have_stored_data(session) {
+            durability.on_disk |= self.persistence.aof.record_write(&self.stream.log);
+        }
         if offset == UNASSIGNED_OFFSET && (durability.replicas == 0 || reply.is_none()) {
             session.unconfirmed_writes.record_write();
         }
@@ -128,9 +131,11 @@ impl Server {
         remote.confirms_all_writes && !remote.is_empty() && !self.replication.is_replica()
     }
 
-    /// Returns whether the reply to the request that has just run would be deferred until an fsync.
+    /// Returns whether the reply to the request that has just run would be deferred until an fsync, or until
+    /// its write has disk space.
     pub fn awaits_fsync(&self, session: &Session) -> bool {
-        self.persistence.aof.defers_replies()
+        let is_write = session.revealed_offset == UNASSIGNED_OFFSET && may_have_stored_data(session);
+        (is_write || self.persistence.aof.defers_replies())
             && session.revealed_offset.min(self.stream.log.end()) > self.persistence.aof.durable_offset()
     }
 
@@ -268,6 +273,12 @@ impl Server {
             _ => configured,
         }
     }
+}
+
+/// Returns whether the client's last command is neither a read nor a message.
+#[inline]
+fn may_have_stored_data(session: &Session) -> bool {
+    session.last_command.is_none_or(|spec| !spec.flags.intersects(Flags::READONLY | Flags::PUBSUB))
 }
 
 /// Returns whether the client's last command is a read. Its side effects, such as an expiry, need no replica.

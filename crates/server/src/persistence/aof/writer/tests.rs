@@ -20,6 +20,11 @@ use super::*;
 const CANARY_ENTRY_LINE: &str =
     "file appendonly.aof.tripwire seq 1 type h\nfile appendonly.aof.owner seq 1 type h\n";
 
+fn without_checksums(bytes: &[u8]) -> String {
+    let text = std::str::from_utf8(bytes).unwrap();
+    text.split("\r\n").map(|line| line.split_once("#SUM:").map_or(line, |(before, _)| before)).collect()
+}
+
 /// A writer at stream offset 100. The test decides when the sync thread finishes a job.
 struct Fixture {
     writer: Writer,
@@ -129,7 +134,7 @@ impl Fixture {
     /// Returns what a restart after a kill would replay.
     fn listed_text(&self) -> String {
         let (directory, _) = Directory::open(self.paths()).unwrap();
-        directory.replay_paths().into_iter().map(|path| fs::read_to_string(path).unwrap()).collect()
+        directory.replay_paths().into_iter().map(|path| without_checksums(&fs::read(path).unwrap())).collect()
     }
 
     fn file_names(&self) -> Vec<String> {
@@ -148,7 +153,7 @@ fn queued_chunks_share_one_write_and_one_fsync() {
         fixture.append(text);
     }
     fixture.settle(1);
-    assert_eq!(fixture.disk.state().durable, b"one two three ");
+    assert_eq!(without_checksums(&fixture.disk.state().durable), "one two three ");
     assert_eq!((fixture.disk.state().syncs, fixture.written_and_synced_offsets()), (1, (114, 114)));
     assert_eq!(fixture.disk.state().writes, 1);
     assert_eq!((fixture.writer.us_until_next_timer(1), fixture.writer.shared.queued_bytes()), (None, 0));
@@ -170,7 +175,7 @@ fn everysec_fsyncs_once_per_second_and_only_when_dirty() {
     fixture.append("c");
     fixture.send(WriterRequest::Stop);
     fixture.settle(2 * FSYNC_INTERVAL_US);
-    assert_eq!(fixture.disk.state().durable, b"abc");
+    assert_eq!(without_checksums(&fixture.disk.state().durable), "abc");
     assert_eq!(fixture.progress.delayed_syncs.load(Ordering::Relaxed), 0);
 }
 
@@ -182,7 +187,7 @@ fn writes_reach_the_file_during_a_slow_fsync_which_does_not_cover_them() {
             fixture.append(text);
             fixture.write(second * FSYNC_INTERVAL_US);
         }
-        assert_eq!(fixture.disk.state().bytes, b"abc");
+        assert_eq!(without_checksums(&fixture.disk.state().bytes), "abc");
         assert_eq!(fixture.written_and_synced_offsets(), (103, 100));
         assert_eq!(fixture.progress.delayed_syncs.load(Ordering::Relaxed), 2);
         fixture.finish_job(3 * FSYNC_INTERVAL_US);
@@ -200,7 +205,7 @@ fn write_to_a_full_disk_is_retried_without_data_loss() {
         fixture.append(text);
     }
     fixture.settle(1);
-    assert_eq!(fixture.disk.state().durable, b"one ");
+    assert_eq!(without_checksums(&fixture.disk.state().durable), "one ");
     assert_eq!(fixture.written_and_synced_offsets(), (104, 104));
     assert_eq!(fixture.progress.failure().as_deref(), Some("No space left on device"));
     fixture.disk.state().capacity = None;
@@ -209,7 +214,7 @@ fn write_to_a_full_disk_is_retried_without_data_loss() {
     assert_eq!(fixture.disk.state().bytes.len(), 4);
     assert_eq!(fixture.writer.us_until_next_timer(FSYNC_INTERVAL_US), Some(1));
     fixture.settle(FSYNC_INTERVAL_US + 1);
-    assert_eq!(fixture.disk.state().durable, b"one two three four ");
+    assert_eq!(without_checksums(&fixture.disk.state().durable), "one two three four ");
     assert_eq!((fixture.written_and_synced_offsets(), fixture.progress.failure()), ((119, 119), None));
 }
 
@@ -227,6 +232,22 @@ fn writes_are_refused_while_the_acknowledged_ones_still_fit() {
     fixture.disk.state().capacity = None;
     fixture.settle(FSYNC_INTERVAL_US + 1);
     assert_eq!(fixture.progress.failure(), None);
+}
+
+#[test]
+fn allocated_offset_covers_only_bytes_that_fit_on_a_full_disk() {
+    let mut fixture = Fixture::with_fake_disk(FsyncPolicy::EverySecond);
+    fixture.settle(1);
+    fixture.disk.state().capacity = Some(2 * HEADROOM_BYTES_MIN as usize);
+    let allocated = fixture.progress.allocated.load(Ordering::Relaxed);
+    fixture.append(&"x".repeat((allocated - fixture.end) as usize));
+    fixture.append(&"y".repeat(HEADROOM_BYTES_MIN as usize));
+    fixture.settle(FSYNC_INTERVAL_US);
+    assert_eq!(fixture.written_and_synced_offsets(), (allocated, allocated));
+    assert_eq!(fixture.progress.allocated.load(Ordering::Relaxed), allocated);
+    fixture.disk.state().capacity = None;
+    fixture.settle(2 * FSYNC_INTERVAL_US);
+    assert!(fixture.progress.allocated.load(Ordering::Relaxed) > fixture.end);
 }
 
 #[test]
@@ -256,13 +277,14 @@ fn fsync_always_rewrites_chunks_after_a_failed_fsync() {
     fixture.disk.state().sync_fails = true;
     fixture.finish_job(2);
     // Simulate the kernel discarding the pages that it failed to write.
-    fixture.disk.state().bytes = b"a\0\0".to_vec();
+    let synced_bytes = fixture.disk.state().durable.len();
+    fixture.disk.state().bytes[synced_bytes..].fill(0);
     fixture.disk.state().sync_fails = false;
     fixture.append("d");
     assert!(fixture.settle(2).is_empty());
     assert_eq!((fixture.written_and_synced_offsets().1, fixture.progress.failure().is_some()), (101, true));
     fixture.settle(FSYNC_INTERVAL_US + 2);
-    assert_eq!(fixture.disk.state().durable, b"abcd");
+    assert_eq!(without_checksums(&fixture.disk.state().durable), "abcd");
     assert_eq!((fixture.written_and_synced_offsets(), fixture.progress.failure()), ((104, 104), None));
 }
 
@@ -327,7 +349,9 @@ fn listed_files_hold_every_write_while_any_step_of_a_rewrite_is_slow() {
         fixture.file_names(),
         ["appendonly.aof.1.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     );
-    assert_eq!(fixture.progress.size_bytes.load(Ordering::Relaxed), fixture.listed_text().len() as u64);
+    let sizes =
+        fixture.file_names().into_iter().take(2).map(|name| fixture.path(&name).metadata().unwrap().len());
+    assert_eq!(fixture.progress.size_bytes.load(Ordering::Relaxed), sizes.sum::<u64>());
 }
 
 #[test]
@@ -402,6 +426,6 @@ fn manifest_is_marked_exclusive_only_after_the_marker_is_fsynced() {
     assert_eq!(read_manifest(), foreign_manifest);
     fixture.disk.state().sync_fails = false;
     fixture.settle(FSYNC_INTERVAL_US + 1);
-    assert_eq!(fixture.disk.state().durable, b"place");
+    assert_eq!(without_checksums(&fixture.disk.state().durable), "place");
     assert_eq!(read_manifest(), format!("{CANARY_ENTRY_LINE}{foreign_manifest}"));
 }
