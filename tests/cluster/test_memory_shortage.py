@@ -168,7 +168,8 @@ def test_buffers_and_full_syncs_are_limited_without_maxmemory(tmp_path: Path) ->
     with cli, ExitStack() as stack, redis.Redis(port=port) as node, redis.Redis(port=port + 1) as replica:
         options = ("--nodes", "2", "--replicas", "1", "--port", str(port), "--save", "")
         CommandLine(cli.path, tuple(memory.wrap([]))).succeed("up", "--detach", *options)
-        node.mset({"report": os.urandom(10_000), "large": os.urandom(20 << 20)})
+        node.set("report", os.urandom(10_000))
+        node.set("large", os.urandom(20 << 20))
         memory.set_available(RESERVE_MIB)
         assert all(map(receives_whole_reply, start_readers(stack, port)))
         readers = start_readers(stack, port)

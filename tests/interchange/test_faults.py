@@ -198,7 +198,8 @@ def test_writes_that_everysec_has_acknowledged_survive_a_crash_on_a_full_disk(
 def test_write_beyond_the_allocated_space_is_answered_only_once_it_fits(
     tmp_path: Path, small_disk: Path, is_freed: bool
 ) -> None:
-    options = {"dir": str(small_disk), "appendfsync": "everysec"}
+    # A rewrite would make the compressible value fit.
+    options = {"dir": str(small_disk), "appendfsync": "everysec", "auto_aof_rewrite_percentage": "0"}
     with start_with_aof(start_subject, tmp_path, **options) as server:
         with server.connect() as wire, server.connect() as writer:
             fill_disk(small_disk / "filler")
