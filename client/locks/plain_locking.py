@@ -160,7 +160,7 @@ class PlainLocking:
         if isinstance(reply, int):
             return bool(reply)
         problem, marker = encode(reply).decode("utf-8", "replace"), self._marker_for(b"")
-        remedy = f"allow the key {marker.decode('utf-8', 'replace')}"
+        remedy = f"allow the key {{NAME}}{MARKER_SUFFIX.decode()}, without the braces if NAME has a hash tag"
         if marker == _IMPOSSIBLE_MARKER:
             remedy = "start the name with a hash tag, such as {jobs}"
         raise LockError(

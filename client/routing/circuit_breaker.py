@@ -16,7 +16,7 @@ from pycluster.client.address import Address
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.router import Router
-from pycluster.client.slots import hash_tag_for_slot, key_slot
+from pycluster.client.slots import key_slot
 from pycluster.runtime import clock
 
 COOLDOWN_MS_MIN: Final = 1_000
@@ -166,11 +166,6 @@ class CircuitBreaker:
         self._record_failure_time(node)
         self._next_probe_ms.setdefault(node, self._monotonic_ms() + COOLDOWN_MS_MIN)
         return is_new_outage
-
-    def shard_keys(self) -> list[str]:
-        """Return one key of each known shard, by which a command without keys can be routed and checked."""
-        slots = map(self._router.slots.any_slot_of, self._router.slots.primaries())
-        return [str(hash_tag_for_slot(slot)) for slot in slots if slot is not None]
 
     def should_log_refusal(self) -> bool:
         """Return whether to log a refused request, which is true once per `REFUSAL_LOG_INTERVAL_MS`."""

@@ -17,6 +17,7 @@ import attrs
 
 from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, LOCK_DELAY_LUA
 from pycluster.client.errors import ClusterError, maybe_executed
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.errors import LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
@@ -218,7 +219,7 @@ class LockSteps:
             raise LockTimeoutError(
                 self.name, "cannot be acquired because the cluster is unavailable or refuses writes"
             )
-        log.info("continuing without lock %r because the cluster is unavailable", self.name)
+        log.info("continuing without lock %s because the cluster is unavailable", describe_key(self.name))
         return Held(self.name, 0, "", FOREVER_MS)
 
     def _acquire(self, ticket: Ticket, wait_ms: int, end_ms: int, *, is_fail_fast: bool) -> Steps[Held]:
@@ -287,7 +288,9 @@ class LockSteps:
                 yield from self._release_if_owner(owner)
             except ClusterError as exc:
                 log.warning(
-                    "lock %r may have been acquired and stays locked until it expires: %s", self.name, exc
+                    "lock %s may have been acquired and stays locked until it expires: %s",
+                    describe_key(self.name),
+                    exc,
                 )
             raise
         return _Attempt(attempt), int(detail), holder or None
@@ -333,14 +336,21 @@ class LockSteps:
                 else self._outage.run_with_fallback(self.name, steps, self._release_in_outage)
             )
         except ClusterError as exc:
-            log.warning("failed to release lock %r; it stays locked until it expires: %s", self.name, exc)
+            log.warning(
+                "failed to release lock %s; it stays locked until it expires: %s",
+                describe_key(self.name),
+                exc,
+            )
             was_held = None
         held.lost = held.lost or was_held is False
         if held.lost or was_held is None:  # the server's confirmation overrides the local clock
             held.check()
 
     def _release_in_outage(self, _: bool) -> bool | None:
-        log.info("lock %r stays locked until it expires because the cluster is unavailable", self.name)
+        log.info(
+            "lock %s stays locked until it expires because the cluster is unavailable",
+            describe_key(self.name),
+        )
         return None
 
     def _release_if_owner(self, owner: str) -> Steps[bool]:

@@ -164,7 +164,7 @@ def test_custom_token_without_a_marker_is_refused_if_the_lock_can_be_evicted(
         node.execute_command("ACL", "SETUSER", "locker", "reset", "on", ">secret", "+@all", pattern)
     with Cluster(*client.primaries[0], username="locker", password="secret") as restricted:
         lock = restricted.lock(name, timeout=600)
-        advice = r"allow the key \{job\}:pyc-lock" if name == "job" else "start the name with a hash tag"
+        advice = r"allow the key \{NAME\}:pyc-lock" if name == "job" else "start the name with a hash tag"
         with pytest.raises(LockError, match=rf"from eviction \((?!b').*omit the token, or {advice}"):
             lock.acquire(token="mine")
         assert client.keys() == []
