@@ -200,9 +200,13 @@ def test_memory_is_full(cluster: DiagnosedCluster) -> None:
 @pytest.mark.extended
 def test_disk_is_full(cluster: DiagnosedCluster) -> None:
     fill_disk(filler := cluster.faulty.folder / "filler")
-    primary_host(cluster.hosts).set_once_writable("key", "x" * 100_000)
-    cluster.expect("disk .*no space left.*free space")
-    filler.unlink()
+    try:
+        # The writes must exceed the space that the AOF has allocated ahead.
+        for _ in range(10):
+            primary_host(cluster.hosts).set_once_writable("key", "x" * 1_000_000)
+        cluster.expect("disk .*no space left.*free space")
+    finally:
+        filler.unlink()
 
 
 @pytest.mark.extended
