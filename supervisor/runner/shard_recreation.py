@@ -40,11 +40,12 @@ async def _take_over(tree: ProcessTree, ports: Collection[int] = ()) -> None:
     cluster_map = await tree.load_map()
     slots = KeyspaceGaps.find(tree.config, cluster_map.shards).slots
     changes = spread_slots(slots, slot_recipients(cluster_map))
-    shards = (*changes, *(shard for shard in cluster_map.shards if shard.plain_port in ports))
-    if not shards:
+    shard_ids = [change.shard_id for change in changes]
+    shard_ids += (shard.shard_id for shard in cluster_map.shards if shard.plain_port in ports)
+    if not shard_ids:
         return
     loss = LastLoss(unix_ms=clock.unix_ms())
-    losses = tuple(RecordLoss(shard_id=each.shard_id, loss=loss) for each in shards)
+    losses = tuple(RecordLoss(shard_id=each, loss=loss) for each in shard_ids)
     await commit_request(tree.directory, ChangeSlots(request_id=0, assign=changes, losses=losses))
     if changes and cluster_map.placement.is_auto:
         # A change of slots alone starts no plan.
