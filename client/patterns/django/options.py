@@ -11,6 +11,7 @@ from pycluster.client.forks import defer_forks
 from pycluster.client.patterns.cache.settings import validate_share
 from pycluster.client.patterns.django.clients import CLIENTS, ClientConfig
 from pycluster.client.patterns.django.plain_values import PlainValues
+from pycluster.client.patterns.errors import SerializationError
 from pycluster.client.patterns.values.serializers import (
     MSGPACK,
     PICKLE,
@@ -25,6 +26,20 @@ from pycluster.client.url import SETTING_PARSERS, URL_SEPARATOR, parse_bool
 _SAFE_STRING_SUFFIX: Final = b"\n"
 
 
+def _reduce_containers(value: Any) -> Any:
+    """Convert each container whose class pickles as a plain ``dict`` or ``list``.
+
+    Django's own backends return that base type too, for example for REST framework's ``serializer.data``.
+    """
+    if isinstance(value, dict | list) and type(value).__reduce__ is not object.__reduce__:
+        match value.__reduce__():
+            case (kind, (contents,)) if kind is dict or kind is list:
+                value = kind(contents)
+    if type(value) is dict:
+        return {name: _reduce_containers(item) for name, item in value.items()}
+    return [*map(_reduce_containers, value)] if type(value) is list else value
+
+
 class _DjangoJsonSerializer(JsonSerializer):
     """JSON that also keeps a value that is a ``SafeString``, which the ``{% cache %}`` tag stores.
 
@@ -36,7 +51,14 @@ class _DjangoJsonSerializer(JsonSerializer):
     def dumps(self, value: Any) -> bytes:
         if type(value) is SafeString:
             return super().dumps(str.__str__(value)) + _SAFE_STRING_SUFFIX
-        return super().dumps(value)
+        try:
+            return super().dumps(value)
+        except SerializationError as exc:
+            try:
+                reduced = _reduce_containers(value)
+            except RecursionError:
+                raise exc from None
+        return super().dumps(reduced)
 
     def loads(self, data: bytes) -> Any:
         value = JsonSerializer.loads(self, data)

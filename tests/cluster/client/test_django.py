@@ -183,6 +183,20 @@ def test_arbitrary_objects_require_opting_in_to_pickle(scripted: tuple[str, int]
         ClusterCache(url(scripted), {"OPTIONS": {"serializer": "yaml"}})
 
 
+def test_json_accepts_containers_that_pickle_as_their_base_type(scripted: tuple[str, int]) -> None:
+    class ReturnList(list[Any]):
+        def __reduce__(self) -> Any:
+            return list, (list(self),)
+
+    plain = ClusterCache(url(scripted), {"KEY_PREFIX": "reduced"})
+    page = {"count": 1, "results": ReturnList([{"id": 1}])}
+    plain.set("page", page)
+    assert repr(plain.get("page")) == repr(pickle.loads(pickle.dumps(page)))
+    page["results"] = ReturnList([page])
+    with pytest.raises(SerializationError):
+        plain.set("page", page)
+
+
 def test_json_returns_the_type_that_was_stored_or_refuses_the_value(scripted: tuple[str, int]) -> None:
     plain = ClusterCache(url(scripted), {"KEY_PREFIX": "exact"})
     for text in (SafeString("<b>"), "<b>\n"):
