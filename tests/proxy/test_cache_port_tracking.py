@@ -120,6 +120,28 @@ def test_noloop_omits_the_clients_own_writes(reader: Wire, writer: Wire, keys: l
         assert not reader.pushes
 
 
+@pytest.mark.parametrize("mode", ["", "BCAST"])
+def test_noloop_reports_an_eviction_during_the_clients_own_command(
+    cluster: ProxiedCluster, keys: list[str], mode: str
+) -> None:
+    key = keys[0]
+    port = cluster.primary_of(key).port
+    with Wire(port, resp=3) as reader, Wire(port) as writer, connect(port) as node:
+        assert call(writer, f"SET {key} 1 EX 1000") == OK
+        assert call(reader, f"CLIENT TRACKING on NOLOOP {mode}") == OK
+        assert call(reader, f"GET {key}") == b"$1\r\n1\r\n"
+        # Only the tracking client's write can evict the key.
+        evicted = node.info("stats")["evicted_keys"]
+        node.config_set("maxmemory-policy", "volatile-lru", "maxmemory", node.info()["used_memory"] + 500_000)
+        try:
+            reader.exchange([(b"SET", b"{%s}%d" % (key.encode(), n), bytes(10_000)) for n in range(300)])
+            assert node.info("stats")["evicted_keys"] > evicted
+        finally:
+            node.config_set("maxmemory", 0)
+        call(reader, "PING")
+        assert [push.raw for push in reader.pushes] == [invalidation(key)]
+
+
 def test_resp2_client_redirects_to_a_subscriber(port: int, writer: Wire, keys: list[str]) -> None:
     with Wire(port) as target, Wire(port) as reader:
         assert call(reader, f"CLIENT TRACKING on REDIRECT {client_fields(target)['id']}") == OK

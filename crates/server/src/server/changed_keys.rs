@@ -8,6 +8,7 @@ use pycluster_store::search::INDEXED_DB;
 
 use super::Server;
 use crate::changes::Change;
+use crate::clients::TrackingId;
 
 impl Server {
     /// Dispatches all changes recorded since the last call. `keyspace` must already reflect them.
@@ -32,7 +33,8 @@ impl Server {
             is_invalidated = is_database_event;
             match change {
                 Change::Key { name, class, event, altered: true } => {
-                    self.on_key_changed(name.db, class, event, &name.as_hashed_key());
+                    let author = self.tracking.running_client_id();
+                    self.on_key_changed(name.db, class, event, &name.as_hashed_key(), author);
                 }
                 Change::Key { name, class, event, altered: false } => {
                     self.notify(name.db, class, event, &name.bytes);
@@ -59,17 +61,18 @@ impl Server {
         }
     }
 
+    /// Dispatches a side effect. It has no author, even if it occurs during a client's command.
     fn publish_effect(&mut self, keyspace: &Keyspace, effect: Effect) {
         match effect {
             Effect::Expired { db, key } => {
-                self.on_key_changed(db, EventClass::EXPIRED, "expired", &keyspace.hash_key(&key));
+                self.on_key_changed(db, EventClass::EXPIRED, "expired", &keyspace.hash_key(&key), None);
             }
             Effect::Evicted { db, key } => {
-                self.on_key_changed(db, EventClass::EVICTED, "evicted", &keyspace.hash_key(&key));
+                self.on_key_changed(db, EventClass::EVICTED, "evicted", &keyspace.hash_key(&key), None);
             }
             Effect::FieldsExpired { db, key, emptied, .. } => {
                 let key = keyspace.hash_key(&key);
-                self.on_key_changed(db, EventClass::HASH, "hexpired", &key);
+                self.on_key_changed(db, EventClass::HASH, "hexpired", &key, None);
                 if emptied {
                     self.notify(db, EventClass::GENERIC, "del", key.bytes);
                 }
@@ -91,10 +94,17 @@ impl Server {
         self.update_effect_recording(keyspace);
     }
 
-    fn on_key_changed(&mut self, db: usize, class: EventClass, event: &str, key: &HashedKey<'_>) {
+    fn on_key_changed(
+        &mut self,
+        db: usize,
+        class: EventClass,
+        event: &str,
+        key: &HashedKey<'_>,
+        author: Option<TrackingId>,
+    ) {
         self.transactions.watches.touch(db, key);
         self.waiting.blocking.signal_key_ready(db, key);
-        self.invalidate(key);
+        self.invalidate(key, author);
         self.notify(db, class, event, key.bytes);
     }
 

@@ -132,9 +132,9 @@ impl Tracking {
 
     /// Handles a changed key: removes it from the table and returns its readers. BCAST clients are notified
     /// at the end of the batch.
-    pub fn invalidate(&mut self, key: &HashedKey<'_>) -> Option<Readers> {
+    pub fn invalidate(&mut self, key: &HashedKey<'_>, author: Option<TrackingId>) -> Option<Readers> {
         if !self.prefixes.is_empty() {
-            self.prefixes.record_change(key.bytes, self.running_client_id());
+            self.prefixes.record_change(key.bytes, author);
         }
         let removed = self.keys.remove(key.hash, |tracked| *tracked.name == *key.bytes)?;
         self.items -= removed.readers.count();

@@ -46,11 +46,12 @@ impl Server {
         }
     }
 
-    /// Invalidates a key for the clients that have read it or track a matching prefix.
+    /// Invalidates a key for the clients that have read it or track a matching prefix. NOLOOP applies only to
+    /// `author`.
     #[inline]
-    pub fn invalidate(&mut self, key: &HashedKey<'_>) {
+    pub(crate) fn invalidate(&mut self, key: &HashedKey<'_>, author: Option<TrackingId>) {
         if self.tracking.is_active() {
-            self.invalidate_tracked(key);
+            self.invalidate_tracked(key, author);
         }
     }
 
@@ -128,9 +129,8 @@ impl Server {
         }
     }
 
-    fn invalidate_tracked(&mut self, key: &HashedKey<'_>) {
-        let author = self.tracking.running_client_id();
-        if let Some(readers) = self.tracking.invalidate(key) {
+    fn invalidate_tracked(&mut self, key: &HashedKey<'_>, author: Option<TrackingId>) {
+        if let Some(readers) = self.tracking.invalidate(key, author) {
             self.invalidate_for_readers(key.bytes, &readers, author);
         }
     }
