@@ -122,6 +122,12 @@ class Bus:
         """Return the reply from the host that a query is addressed to."""
         return await self._queries.handle(query, None if self.peers is None else self.peers.connect)
 
+    async def run_pubsub(self) -> None:
+        """Run the background tasks of pub/sub, until cancelled."""
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(self.pubsub.run)
+            await self._nodes.follow_shards()
+
     async def watch_lease_page(self) -> None:
         """Keep the lease page available to the nodes, until cancelled."""
         await self._nodes.watch_lease_page()

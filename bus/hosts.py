@@ -123,6 +123,10 @@ class Peers:
             log.info("reachable by other hosts at %s:%d", self._spec.bus_host, self._spec.bus_port)
             task_status.started()
 
+    async def flush_messages(self) -> None:
+        """Wait briefly for the pub/sub messages that this host's stopped nodes have left."""
+        await self._pubsub.wait_until_idle()
+
     @property
     def connection_errors(self) -> Mapping[HostId, str]:
         """The connection error for each unreachable host."""

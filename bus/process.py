@@ -134,7 +134,7 @@ async def serve(
                 tasks.start_soon(route_sender.run)
             if spec.certificate_names:
                 tasks.start_soon(keep_new, spec.directory, spec.secret, spec.certificate_names)
-            tasks.start_soon(bus.pubsub.run)
+            tasks.start_soon(bus.run_pubsub)
             tasks.start_soon(bus.watch_lease_page)
             if probation is not None:
                 bus.peers = Peers(spec, bus.runner, bus.pubsub, bus.serve_host, probation)
@@ -146,6 +146,8 @@ async def serve(
             async for signum in signals:
                 log.info("stopping on %s", signal.Signals(signum).name)
                 await _wait_for_map_propagation(bus.runner)
+                if bus.peers is not None:
+                    await bus.peers.flush_messages()
                 break
             tasks.cancel_scope.cancel()
     (spec.directory / SOCKET_NAME).unlink(missing_ok=True)

@@ -226,6 +226,10 @@ class WatchError(ClusterError):
     """A watched key changed before the transaction ran, so none of its commands were executed."""
 
 
+class MissedMessagesError(ClusterError):
+    """A subscriber's thread has reconnected, so its handlers may have missed messages."""
+
+
 class TooManyRedirectsError(ClusterError):
     """A command exceeded the redirect limit, probably because slot ownership is changing."""
 

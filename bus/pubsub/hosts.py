@@ -8,6 +8,9 @@ These connections are mostly idle and their number is quadratic, so TCP keepaliv
 must still notice that its peer has reset the connection during a partition, or it would miss new
 subscriptions. It therefore sends an empty message as a probe when the peer connects or reports a lost
 connection.
+
+A receiver that loses the connection makes its nodes disconnect their subscribers, unless the sender has
+reported that it is idle, as it does when all its nodes have stopped in order.
 """
 
 import logging
@@ -29,6 +32,7 @@ from pycluster.bus.runner.runner import HostRunner
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.pubsub import FromBus, PeerListingBegin
+from pycluster.cluster.pubsub.frames import GAP_NOTICE
 from pycluster.cluster.pubsub.subscription_table import PeerKind
 from pycluster.cluster.view import NodeId
 from pycluster.cluster.wire import LATER, wire_names
@@ -42,9 +46,12 @@ RECONNECT_DELAY_MIN_S = 0.05
 RECONNECT_DELAY_MAX_S = 1.0
 CLUSTER_MAP_TIMEOUT_S = 2.0
 """How long to wait for a cluster map that includes another host's new node."""
+FINAL_SEND_TIMEOUT_S = 0.5
 MULTIPART_BYTES_MAX = 64 << 20
 """Size limit for a multi-part message, larger than any batch that a node sends."""
-_GAP_WARNING = "restored the pub/sub link to host %.8s, whose subscribers may have missed messages: %s"
+_GAP_WARNING = (
+    "restored the pub/sub link to host %.8s, which disconnects subscribers that missed messages: %s"
+)
 
 
 @message_class
@@ -66,7 +73,8 @@ class PublishedMessages:
 
     A large batch is split into consecutive parts. Only the last part has ``is_last_part`` set. A probe is
     an empty part, which may arrive between any others. With ``requests_probe``, it reports that the sender
-    has lost the receiver's connection.
+    has lost the receiver's connection. A last part with ``is_idle`` reports that the sender has no further
+    messages, and no node that could publish one.
     """
 
     wire_name = "PublishedMessages"
@@ -75,6 +83,7 @@ class PublishedMessages:
     data: bytes
     is_last_part: bool = True
     requests_probe: bool = attrs.field(default=False, metadata={LATER: True})
+    is_idle: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 class _Prober:
@@ -124,11 +133,16 @@ class PubSubBridge:
         self._runner = runner
         self._connect = connect
         self._rng = rng
-        self._relay = PubSubRelay(directory, runner.host.host_id, hub.socket_name_of, self._send_to_remote)
+        self._relay = PubSubRelay(
+            directory, runner.host.host_id, hub.socket_name_of, self._send_to_remote, self._handle_node_links
+        )
         self._scopes: dict[HostId, trio.CancelScope] = {}
         self._queues: dict[HostId, MessageQueue] = {}
-        """The send queue of each connected host."""
+        """The send queue of each host. Without a connection, it holds only a gap notice."""
         self._probers: dict[HostId, _Prober] = {}
+        self._awaiting_idle: set[MessageQueue] = set()
+        """The queues whose host would take the end of its connection for a gap."""
+        self._has_sent = trio.Event()
         self._streams: dict[PeerStream, HostId] = {}
         self._fenced: frozenset[HostId] = frozenset()
         self._reconnect_events: dict[HostId, trio.Event] = {}
@@ -144,11 +158,20 @@ class PubSubBridge:
                 for host_id in self._scopes.keys() - hosts:
                     self._scopes.pop(host_id).cancel()
                     self._reconnect_events.pop(host_id, None)
+                    del self._queues[host_id]
                 for host_id in hosts - self._scopes.keys():
                     self._scopes[host_id] = scope = trio.CancelScope()
-                    tasks.start_soon(self._maintain_connection, host_id, scope)
+                    self._queues[host_id] = queue = MessageQueue(f"host {host_id:.8}")
+                    tasks.start_soon(self._maintain_connection, host_id, queue, scope)
                 self._set_fenced(cluster_map.fenced_hosts)
                 await self._wait_for_change(cluster_map)
+
+    async def wait_until_idle(self) -> None:
+        """Before the bus stops, wait briefly for the last messages of the stopped nodes to leave."""
+        with trio.move_on_after(FINAL_SEND_TIMEOUT_S):
+            while self._awaiting_idle:
+                self._has_sent = trio.Event()
+                await self._has_sent.wait()
 
     def _set_fenced(self, fenced: frozenset[HostId]) -> None:
         """Probe fenced hosts every second, so that subscribers and publishers do not wait for a dead host."""
@@ -183,8 +206,24 @@ class PubSubBridge:
             if (member := members.get(node_id)) is not None:
                 nodes_by_host.setdefault(member.host_id, []).append(node_id)
         for host_id, host_nodes in nodes_by_host.items():
-            if (queue := self._queues.get(host_id)) is not None:
+            if (queue := self._queues.get(host_id)) is None:
+                continue
+            if host_id in self._probers:
                 queue.put(tuple(host_nodes), messages)
+            else:
+                queue.report_gap(host_nodes)
+
+    def _handle_node_links(self, has_gap: bool) -> None:
+        """Notify the other hosts after a local node's link has opened or closed."""
+        for host_id, queue in self._queues.items():
+            if has_gap:
+                queue.report_gap(self._nodes_of(host_id))
+            if host_id in self._probers and self._relay.publishers_count <= 1:
+                queue.put((), b"")  # carries `is_idle`
+
+    def _nodes_of(self, host_id: HostId) -> list[NodeId]:
+        members = self._runner.host.cluster_map.members_by_id
+        return [node_id for node_id, member in members.items() if member.host_id == host_id]
 
     async def serve(self, stream: PeerStream) -> None:
         """Send local subscriptions to another host and deliver its published messages, until it
@@ -224,21 +263,29 @@ class PubSubBridge:
 
     async def _receive_published(self, stream: PeerStream) -> None:
         parts: list[bytes] = []
-        while (frame := await stream.receive()) is not None:
-            message = decode(frame)
-            if not isinstance(message, PublishedMessages):
-                raise MessageError(f"expected PublishedMessages, got {type(message).__name__}")
-            if message.requests_probe:
-                self._probe(stream.peer.host_id)
-            if message.data:
-                parts.append(message.data)
-            if message.is_last_part:
-                self._relay.deliver(message.node_ids, b"".join(parts))
-                parts.clear()
-            elif sum(map(len, parts)) > MULTIPART_BYTES_MAX:
-                raise MessageError("a multi-part message exceeds the size limit")
+        is_idle = True
+        try:
+            while (frame := await stream.receive()) is not None:
+                message = decode(frame)
+                if not isinstance(message, PublishedMessages):
+                    raise MessageError(f"expected PublishedMessages, got {type(message).__name__}")
+                if message.requests_probe:
+                    self._probe(stream.peer.host_id)
+                if message.data:
+                    parts.append(message.data)
+                if message.is_last_part:
+                    self._relay.deliver(message.node_ids, b"".join(parts))
+                    parts.clear()
+                    is_idle = message.is_idle
+                elif sum(map(len, parts)) > MULTIPART_BYTES_MAX:
+                    raise MessageError("a multi-part message exceeds the size limit")
+        finally:
+            if parts or not is_idle:
+                self._relay.deliver(self._nodes_of(self._runner.host.host_id), GAP_NOTICE)
 
-    async def _maintain_connection(self, host_id: HostId, scope: trio.CancelScope) -> None:
+    async def _maintain_connection(
+        self, host_id: HostId, queue: MessageQueue, scope: trio.CancelScope
+    ) -> None:
         backoff = ExponentialBackoff(RECONNECT_DELAY_MIN_S, RECONNECT_DELAY_MAX_S)
         limited_log, loss_reason = LimitedLog(log), None
         with scope:
@@ -253,7 +300,7 @@ class PubSubBridge:
                             self._hub.gap_count += 1
                             limited_log.warning(_GAP_WARNING, host_id, loss_reason)
                         with self._managing_probes(stream, host_id):
-                            await self._run_connection(host_id, stream)
+                            await self._run_connection(host_id, stream, queue)
                     reason = "the peer closed the connection"
                 except (PeerError, FrameError, MessageError, OSError, trio.BrokenResourceError) as exc:
                     reason = reason_of(exc)
@@ -272,7 +319,7 @@ class PubSubBridge:
                 with trio.move_on_at(attempted_at + delay_s):
                     await reconnected.wait()
 
-    async def _run_connection(self, host_id: HostId, stream: PeerStream) -> None:
+    async def _run_connection(self, host_id: HostId, stream: PeerStream, queue: MessageQueue) -> None:
         """Receive a host's subscriptions and send it the matching messages, until it disconnects.
 
         Raises:
@@ -280,11 +327,12 @@ class PubSubBridge:
         """
         failure: Exception | None = None
         await stream.send(encode(SubscriptionsRequest()))
-        self._queues[host_id] = queue = MessageQueue(f"host {host_id:.8}")
+        if self._relay.publishers_count:
+            queue.put((), b"")  # carries `is_idle`
         self._probers[host_id] = prober = _Prober()
         try:
             async with trio.open_nursery() as tasks:
-                tasks.start_soon(_send_all, stream, queue)
+                tasks.start_soon(self._send_all, stream, queue)
                 tasks.start_soon(prober.run, stream)
                 try:
                     await self._receive_subscriptions(host_id, stream)
@@ -292,9 +340,29 @@ class PubSubBridge:
                     failure = exc
                 tasks.cancel_scope.cancel()
         finally:
-            del self._queues[host_id], self._probers[host_id]
+            del self._probers[host_id]
+            queue.drop_batches()
+            self._awaiting_idle.discard(queue)
         if failure is not None:
             raise failure
+
+    async def _send_all(self, stream: PeerStream, queue: MessageQueue) -> None:
+        """Send queued messages to a host until the connection breaks, which the receiving task detects."""
+        with suppress(trio.BrokenResourceError):
+            while True:
+                node_ids, messages = await queue.take()
+                self._awaiting_idle.add(queue)
+                for start in range(0, max(len(messages), 1), CHUNK_BYTES):
+                    part = PublishedMessages(
+                        node_ids=node_ids,
+                        data=messages[start : start + CHUNK_BYTES],
+                        is_last_part=start + CHUNK_BYTES >= len(messages),
+                        is_idle=queue.is_empty and not self._relay.publishers_count,
+                    )
+                    await stream.send(encode(part))
+                if part.is_idle:
+                    self._awaiting_idle.discard(queue)
+                    self._has_sent.set()
 
     async def _receive_subscriptions(self, host_id: HostId, stream: PeerStream) -> None:
         while (frame := await stream.receive()) is not None:
@@ -322,16 +390,3 @@ class PubSubBridge:
         if member is None or member.host_id != host_id:
             raise MessageError(f"the cluster map does not list node {node_id} on that host")
         return member.shard_id
-
-
-async def _send_all(stream: PeerStream, queue: MessageQueue) -> None:
-    """Send queued messages to a host until the connection breaks, which the receiving task also detects."""
-    with suppress(trio.BrokenResourceError):
-        while True:
-            node_ids, messages = await queue.take()
-            for start in range(0, len(messages), CHUNK_BYTES):
-                part = messages[start : start + CHUNK_BYTES]
-                is_last_part = start + CHUNK_BYTES >= len(messages)
-                await stream.send(
-                    encode(PublishedMessages(node_ids=node_ids, data=part, is_last_part=is_last_part))
-                )

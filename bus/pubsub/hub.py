@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import attrs
 import trio
 
-from pycluster.cluster.map.cluster_map import HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, encode
 from pycluster.cluster.messages.pubsub import (
     FromBus,
@@ -75,7 +75,7 @@ class PubSubHub:
         """The known nodes of each remote host."""
         self._has_garbage = trio.Event()
         self.gap_count = 0
-        """How often a lost link to another host was restored. Its subscribers may have missed messages."""
+        """How often a lost link to another host was restored."""
 
     def handle(self, node_id: NodeId, message: FromNode) -> None:
         """Handle a message from a node. Raises `MessageError` if the message is not allowed yet."""
@@ -143,6 +143,12 @@ class PubSubHub:
             self._interest.handle_disconnected(node_id)
         self._has_garbage.set()
         self._wake(self._connections)
+
+    def follow_shards(self, cluster_map: ClusterMap) -> None:
+        """Update the shards of the nodes, which can move without reconnecting."""
+        moved = [self._interest.set_shard(member.node_id, member.shard_id) for member in cluster_map.members]
+        if any(moved):
+            self._wake(self._connections)
 
     def socket_name_of(self, node_id: NodeId) -> str | None:
         """Return the name of a local node's pub/sub socket, or None if it has not announced one."""

@@ -31,6 +31,7 @@ class PubSubRelay:
         sender: The sender id presented to nodes.
         link_of: Returns the name of a local node's socket, or None if it has not announced one.
         send_to_remote: Called with messages for remote nodes.
+        on_links_change: Called after a node's link has opened or closed, with whether messages may be lost.
     """
 
     def __init__(
@@ -39,11 +40,15 @@ class PubSubRelay:
         sender: str,
         link_of: Callable[[NodeId], str | None],
         send_to_remote: Callable[[Sequence[NodeId], bytes], None],
+        on_links_change: Callable[[bool], None],
     ) -> None:
         self._directory = directory
         self._sender = sender
         self._link_of = link_of
         self._send_to_remote = send_to_remote
+        self._on_links_change = on_links_change
+        self.publishers_count = 0
+        """The number of local nodes that are connected, and can therefore send messages to other hosts."""
         self._queues: dict[NodeId, MessageQueue] = {}
         self._tasks: trio.Nursery | None = None
 
@@ -72,10 +77,12 @@ class PubSubRelay:
                     continue
                 queue = self._queues[node_id] = MessageQueue(f"node {node_id:.8}")
                 self._tasks.start_soon(self._send_to_node, node_id, self._directory / link, queue)
-            queue.put((), messages)
+            queue.put((node_id,), messages)
 
     async def _receive_from_node(self, stream: trio.SocketStream) -> None:
         reader = BatchReader()
+        self.publishers_count += 1
+        self._on_links_change(False)
         async with stream:
             try:
                 while data := await stream.receive_some(RECEIVE_BYTES):
@@ -83,6 +90,8 @@ class PubSubRelay:
                         self._send_to_remote(node_ids.decode(errors="replace").split(), messages)
             except (LinkError, trio.BrokenResourceError) as exc:
                 log.warning("pub/sub link from node %s closed: %s", reader.sender or "(unknown)", exc)
+        self.publishers_count -= 1
+        self._on_links_change(reader.expects_more)
 
     async def _send_to_node(self, node_id: NodeId, path: Path, queue: MessageQueue) -> None:
         """Send queued messages to a node until it disconnects. The next message opens a new link."""

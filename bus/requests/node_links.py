@@ -110,6 +110,18 @@ class NodeLinks:
                     with self._runner.handling_events() as host:
                         host.nodes.handle_link_lost(incarnation, unix_ms=clock.unix_ms())
 
+    async def follow_shards(self) -> None:
+        """Pass each new cluster map to pub/sub, until cancelled."""
+        followed = None
+
+        def has_changed() -> bool:
+            return self._runner.host.cluster_map is not followed
+
+        while True:
+            await self._runner.wait_until(has_changed)
+            followed = self._runner.host.cluster_map
+            self._pubsub.follow_shards(followed)
+
     async def watch_lease_page(self) -> None:
         """Recreate a deleted lease page until cancelled, because its readers report an expired lease."""
         while self._runner.lease is not None:

@@ -180,12 +180,18 @@ class CachedRow:
 
 @attrs.define
 class AtMostOnce:
-    """A channel that never repeats or invents a message, and drops one only in a failure."""
+    """A channel that never repeats or invents a message, and drops none without reporting a gap."""
 
     published: set[str] = attrs.field(factory=set)
     received: set[str] = attrs.field(factory=set)
     confirmed: set[str] = attrs.field(factory=set)
     """The published messages whose command has succeeded."""
+    excused: set[str] = attrs.field(factory=set)
+    """The messages that were published before the subscriber's latest reported gap."""
+
+    def report_gap(self) -> None:
+        """Record that the subscriber has learned of a gap, and is subscribed again."""
+        self.excused = set(self.published)
 
     def receive(self, message: str) -> None:
         """Record a message that the subscriber has received."""
@@ -194,6 +200,11 @@ class AtMostOnce:
         if message in self.received:
             raise ViolationError(f"message {message} was delivered twice")
         self.received.add(message)
+
+    def check_no_silent_loss(self) -> None:
+        """Check that every confirmed message has arrived, or precedes a reported gap."""
+        if lost := self.confirmed - self.received - self.excused:
+            raise ViolationError(f"a connected subscriber missed {len(lost)} messages, such as {min(lost)}")
 
     def check_complete(self) -> None:
         """Check that every confirmed message has arrived."""

@@ -1,10 +1,14 @@
 """A thread that dispatches pub/sub messages to their handlers."""
 
+import logging
 import threading
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from pycluster.client.errors import MissedMessagesError
 from pycluster.client.forks import fork_generation
+
+log = logging.getLogger(__name__)
 
 POLL_INTERVAL_S_MIN: Final = 0.1
 """Minimum interval between checks of the stop flag. Messages are still handled as they arrive."""
@@ -16,8 +20,8 @@ type ErrorHandler[S] = Callable[[BaseException, S, SubscriberThread], Any]
 class MessageSource(Protocol):
     """The methods of a subscriber that its thread calls."""
 
-    def get_message(self, ignore_subscribe_messages: bool, timeout: float) -> object:
-        """Wait up to ``timeout`` seconds for a message, and pass it to its handler."""
+    def get_message(self, ignore_subscribe_messages: bool, timeout: float) -> dict[str, Any] | None:
+        """Wait up to ``timeout`` seconds for a message, and pass it to its handler or return it."""
 
     def close(self) -> None:
         """Close the connections."""
@@ -31,7 +35,7 @@ class SubscriberThread(threading.Thread):
         sleep_time: Seconds to wait for a message before checking whether to stop.
         daemon: Whether the process may exit while the thread is running.
         exception_handler: Called with the exception, the subscriber and the thread. If None, an exception
-            terminates the thread.
+            terminates the thread. After a reconnect it gets `MissedMessagesError`, which is otherwise logged.
     """
 
     def __init__(
@@ -52,13 +56,25 @@ class SubscriberThread(threading.Thread):
         try:
             while not self._stopping.is_set() and self._generation == fork_generation():
                 try:
-                    self._subscriber.get_message(ignore_subscribe_messages=True, timeout=self._wait_s)
+                    message = self._subscriber.get_message(
+                        ignore_subscribe_messages=True, timeout=self._wait_s
+                    )
                 except BaseException as exc:
                     if self._exception_handler is None:
                         raise
                     self._exception_handler(exc, self._subscriber, self)
+                else:
+                    if message is not None and message["type"] == "missed":
+                        self._report_gap()
         finally:
             self._subscriber.close()
+
+    def _report_gap(self) -> None:
+        error = MissedMessagesError("the subscriber has reconnected, and may have missed messages")
+        if self._exception_handler is None:
+            log.warning("%s; pass exception_handler to run_in_thread to catch up", error)
+        else:
+            self._exception_handler(error, self._subscriber, self)
 
     def stop(self, timeout: float | None = None) -> None:
         """Stop the thread and wait up to ``timeout`` seconds for it to exit. Safe to call from a handler."""

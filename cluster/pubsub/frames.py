@@ -7,11 +7,15 @@ recipients of a batch and not its messages, so the parsing cost does not depend 
 import struct
 
 _HEADER = struct.Struct("<BII")
-_HELLO, _BATCH = 1, 4
+_HELLO, _SHARD_MESSAGE, _BATCH = 1, 3, 4
+_GAP_CHANNEL = b"\0subscribers:gap"
 _PROTOCOL_ID = b"pycluster-link 1"
 _NODES_BYTES_MAX = 1 << 20
 _BATCH_BYTES_MAX = 64 << 20
 """An upper bound on the size of any batch that an engine sends."""
+
+GAP_NOTICE = _HEADER.pack(_SHARD_MESSAGE, len(_GAP_CHANNEL), 0) + _GAP_CHANNEL
+"""A message that makes a node disconnect its subscribers, because earlier messages may have been lost."""
 
 Batch = tuple[bytes, bytes]
 """The space-separated ids of the receiving nodes, and the encoded messages for them."""
@@ -36,6 +40,12 @@ class BatchReader:
         """The number of buffered bytes needed before parsing can continue."""
         self.sender = ""
         """The id of the sending node; empty until its hello has been parsed."""
+        self._is_used = False
+
+    @property
+    def expects_more(self) -> bool:
+        """Whether the end of the stream would be a gap: the node has sent messages, and no end frame."""
+        return self._is_used or bool(self.sender and self._buffer)
 
     def feed(self, data: bytes | bytearray) -> list[Batch]:
         """Buffer `data` and return the completed batches. Consecutive batches for the same nodes are merged.
@@ -56,7 +66,10 @@ class BatchReader:
             self._needed = _HEADER.size
             if not self.sender:
                 self._handle_hello(recipients, payload)
-            elif merged and merged[-1][0] == recipients:
+                continue
+            # The end frame is an empty batch for no node.
+            self._is_used = bool(recipients or payload)
+            if merged and merged[-1][0] == recipients:
                 merged[-1][1].append(payload)
             else:
                 merged.append((recipients, [payload]))

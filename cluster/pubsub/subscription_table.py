@@ -224,6 +224,18 @@ class SubscriptionTable:
         # instead.
         self._broadcast(node_id, node, PeerListingComplete(node_id=node_id), skip_if_listing=True)
 
+    def set_shard(self, node_id: NodeId, shard: str) -> bool:
+        """Record a node's shard, and return whether it has moved. It then gets its peers' shard channels."""
+        node = self._nodes.get(node_id)
+        if node is None or node.shard == shard:
+            return False
+        node.shard = shard
+        for other_id, other in self._nodes.items():
+            if other is not node and other.shard == shard:
+                self._queue_shard_channels(other_id, other, node)
+                self._queue_shard_channels(node_id, node, other)
+        return True
+
     def take_changes(self, node_id: NodeId) -> list[bytes]:
         """Take the queued frames with subscription changes for a peer."""
         node = self._nodes[node_id]
@@ -270,6 +282,14 @@ class SubscriptionTable:
                     yield _encode_message_frame(PeerSubscriptions(node_id=node_id, topic=topic, added=chunk))
         if node.is_complete:
             yield _encode_message_frame(PeerListingComplete(node_id=node_id))
+
+    def _queue_shard_channels(self, node_id: NodeId, node: _Peer, listener: _Peer) -> None:
+        topic = SubscriptionKind.SHARD
+        if listener.kind is PeerKind.LOCAL_NODE:
+            for chunk in node.names[topic].iter_chunks():
+                frame = _encode_message_frame(PeerSubscriptions(node_id=node_id, topic=topic, added=chunk))
+                listener.pending.append((node_id, frame))
+                listener.pending_bytes += len(frame)
 
     def _broadcast(
         self,

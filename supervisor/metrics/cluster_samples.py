@@ -98,7 +98,7 @@ def add_cluster_metrics(cluster: Series, sample: Sample[NodeInfo]) -> None:
         shard.gauge("pycluster_waits", help_text, 1)
     help_text = "Writable shards with running replicas out of sync"
     cluster.gauge("pycluster_replication_stalls", help_text, len(bus.stalls))
-    help_text = "Restored pub/sub links to other hosts, whose subscribers may have missed messages"
+    help_text = "Restored pub/sub links to other hosts"
     cluster.counter("pycluster_pubsub_link_gaps_total", help_text, bus.pubsub_gaps)
 
 

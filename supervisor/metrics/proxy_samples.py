@@ -18,7 +18,7 @@ COUNTERS = {
     "refused_commands": "Commands that a cache port refused because they need a Redis port",
     "requests": "Requests received by the proxy port",
     "retries": "Requests that the proxy sent again after a redirect or a lost connection",
-    "subscription_gaps": "Resubscriptions after which a connected subscriber may have missed messages",
+    "subscription_gaps": "Subscribers disconnected after a failure, because they may have missed messages",
     "timeouts": "Requests that failed because their shard stayed unavailable",
 }
 

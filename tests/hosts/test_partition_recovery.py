@@ -51,8 +51,11 @@ def is_link_up(replica: Any) -> bool:
 
 
 def has_received_a_message(publisher: Any, subscriber: Any) -> bool:
+    """Publish once. The subscriber is disconnected after the partition, and its next call resubscribes."""
     publisher.publish("news", "hello")
-    return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
+    with suppress(redis.ConnectionError):
+        return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
+    return False
 
 
 @pytest.mark.extended

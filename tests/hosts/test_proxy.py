@@ -9,10 +9,11 @@ from functools import partial
 from typing import Any
 
 import pytest
+import redis
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
-from support.waiting import attempts_until_timeout, wait_until
+from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
 
@@ -72,10 +73,11 @@ def test_links_recover_promptly_after_a_partition(lan: Lan, hosts: tuple[Host, .
             time.sleep(PARTITION_S)
         healed_s = time.monotonic()
         assert (counted.result(), popped.result()) == (2, (b"jobs", b"job"))
-        for _ in attempts_until_timeout("a message"):
-            writer.publish("news", "after")
-            if subscriber.get_message(timeout=0.05):
-                break
+        with pytest.raises(redis.ConnectionError):
+            subscriber.get_message(timeout=90)
+        assert subscriber.get_message(timeout=90)["type"] == "subscribe"
+        writer.publish("news", "after")
+        assert subscriber.get_message(timeout=90)["data"] == b"after"
         assert time.monotonic() - healed_s < 2
         assert local.client(PROXY_PORT, is_admin=True).info("proxy")["proxy_subscription_gaps"] == 1
 

@@ -4,9 +4,13 @@ import json
 import subprocess
 from typing import Any
 
+import psutil
 import pytest
+import redis
 from hosts.machines import BUS_PORT, PORT, Host, wait_for_replicas
-from support.waiting import WAIT_TIMEOUT_S
+from support.processes import kill_process
+from support.retries import NO_RETRY
+from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.namespaces import Machine
 
@@ -58,6 +62,38 @@ def test_message_is_sent_only_once_per_host(
     assert len(texts) * MESSAGE_BYTES < sent < 1.5 * len(texts) * MESSAGE_BYTES
     # One connection for bus messages and one for pub/sub.
     assert connections_count == _connections_to_buses(first.machine) == 2
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fault", ["node", "bus", "power", "stop"])
+def test_failure_on_the_publishers_host_disconnects_subscribers(hosts: tuple[Host, ...], fault: str) -> None:
+    first, second, _ = hosts
+    first.up("--nodes", "1", "--replicas", "0")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    publisher = second.connect(PORT, is_admin=True)
+    with first.connect(PORT, retry=NO_RETRY).pubsub() as subscriber:
+        _subscribe(subscriber.subscribe)
+        publisher.publish("news", "before")
+        assert _next(subscriber)["data"] == "before"
+        if fault == "stop":
+            second.stop()
+            wait_until(lambda: _connections_to_buses(first.machine) == 0, "the end of the connections")
+            first.connect(PORT).publish("news", "after")
+            assert _next(subscriber)["data"] == "after"
+            return
+        if fault == "power":
+            second.power_cut()
+        else:
+            node = psutil.Process(publisher.info("server")["process_id"])
+            siblings = node.parent().children()
+            kill_process(
+                node.pid
+                if fault == "node"
+                else next(it.pid for it in siblings if "bus" in " ".join(it.cmdline()))
+            )
+        with pytest.raises(redis.ConnectionError):
+            _next(subscriber)
 
 
 def _subscribe(subscribe: Any) -> None:

@@ -6,7 +6,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 import redis
-from differential.wire import Wire, encode
+from differential.wire import CLOSED, Wire, encode
 from proxy import load
 from proxy.clusters import HOST, ProxiedCluster, connect, proxied_cluster
 from proxy.comparison import commands
@@ -209,14 +209,22 @@ def test_connection_state_is_restored_on_the_new_primary(cluster: ProxiedCluster
         client.set("k", "changed")
         assert watcher.exchange(commands("MULTI", "SET k overwritten", "EXEC"))[-1].is_null
         with connect(cluster.primary_of("k").port) as node:
-            wait_until(lambda: node.info("clients")["blocked_clients"] == 3, "the clients to block again")
-            wait_until(lambda: node.spublish("{k}blocked", "hi") == 1, "the blocked client's subscription")
-        assert blocked_subscriber.frames(1)[0].items[2].text == b"hi"
+            blocked = 2 if fault is kill else 3
+            wait_until(
+                lambda: node.info("clients")["blocked_clients"] == blocked, "the clients to block again"
+            )
         client.rpush("{k}jobs", "job")
         client.xadd("{k}stream", {"f": "new"}, id="2-1")
         assert popper.frames(1)[0].raw == encode([b"{k}jobs", b"job"])
         (entry,) = stream_reader.frames(1)[0].items[0].items[1]
         assert entry.items[0].text == b"2-1"
+        if fault is kill:
+            assert blocked_subscriber.frames(1) == [CLOSED]
+            with pytest.raises(redis.ConnectionError):
+                subscriber.get_message(timeout=WAIT_TIMEOUT_S)
+            return
+        assert client.spublish("{k}blocked", "hi") == 1
+        assert blocked_subscriber.frames(1)[0].items[2].text == b"hi"
         publish_until_received(subscriber, lambda: client.publish("k", "channel"), "channel")
         publish_until_received(subscriber, lambda: client.publish("pattern:1", "pattern"), "pattern")
         publish_until_received(subscriber, lambda: client.spublish("{k}shard", "shard"), "shard")
@@ -225,29 +233,28 @@ def test_connection_state_is_restored_on_the_new_primary(cluster: ProxiedCluster
 
 
 def publish_until_received(subscriber: redis.client.PubSub, publish: Callable[[], object], data: str) -> None:
-    """Publish repeatedly, because messages are lost until the subscription is re-established."""
+    """Publish, and skip earlier messages until this one arrives."""
+    publish()
     for _ in attempts_until_timeout(f"the message {data}"):
-        publish()
         while message := subscriber.get_message(timeout=0.01):
             assert message["type"].endswith("message"), "the client must not notice the new subscription"
             if message["data"] == data.encode():
                 return
 
 
-def test_publish_after_a_change_of_primaries_waits_for_restored_subscriptions(
+def test_crash_disconnects_only_the_subscribers_that_may_have_missed_a_message(
     cluster: ProxiedCluster,
 ) -> None:
     primary = cluster.primary_of("k")
     replica = cluster.wait_for_replica(primary)
-    with Wire(cluster.port) as subscriber, Wire(cluster.port) as publisher:
+    with Wire(cluster.port) as subscriber, connect(cluster.port) as publisher:
         subscriber.call(b"SSUBSCRIBE", b"k")
-        publisher.call(b"PING")
-        kill_process(primary.pid)
-        # The write succeeds as soon as the proxy has the new routes.
-        publisher.send_raw(b"".join(map(encode, commands("SET k v", "SPUBLISH k hello"))))
-        assert publisher.frames(2)[1].text == b"1"
+        kill_process(replica.pid)
+        wait_until(lambda: cluster.wait_for_replica(primary).pid != replica.pid, "the replica's restart")
+        assert publisher.spublish("k", "hello") == 1
         assert subscriber.frames(1)[0].items[2].text == b"hello"
-    cluster.wait_for_replica(replica)
+        cluster.kill(primary)
+        assert subscriber.frames(1) == [CLOSED]
 
 
 @pytest.mark.extended

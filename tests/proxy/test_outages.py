@@ -62,7 +62,8 @@ def test_unavailable_shard_fails_only_its_own_keys(cluster: ProxiedCluster, outa
             codes = [frame.text.split()[0] for frame in wire.frames(len(lines))]
             assert codes == b"1 CLUSTERDOWN 2 CLUSTERDOWN CLUSTERDOWN PONG".split()
             assert cache.exchange(f"incr {healthy} 1\r\n".encode()) == b"3\r\n"
-            assert subscriber.call(b"GET", healthy.encode()).text == b"3"
+            if outage is crashed:
+                assert subscriber.frames(1) == [CLOSED]
             with connect(cluster.port, db=1, client_name="new") as new_client:
                 assert new_client.set(healthy, 1)
             if outage is crashed:

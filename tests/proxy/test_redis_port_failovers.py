@@ -83,9 +83,8 @@ def test_state_of_every_connection_is_restored(cluster: ProxiedCluster, port: in
         assert call(aborted, "NOSUCH").startswith(b"-ERR")
         waiting = client("waiting", "SET written 1")
         watching = client("watching", "WATCH w")
-        subscriber = client(
-            "subscriber", "SUBSCRIBE gone", "PSUBSCRIBE p*", "SSUBSCRIBE s", "UNSUBSCRIBE gone"
-        )
+        subscriber = client("subscriber", "PSUBSCRIBE p*")
+        client("unsubscribed", "SUBSCRIBE gone", "UNSUBSCRIBE gone")
         monitor = client("monitor", "MONITOR")
         blocked = client("blocked")
         send(blocked, "BLPOP queue 0")
@@ -101,6 +100,7 @@ def test_state_of_every_connection_is_restored(cluster: ProxiedCluster, port: in
         wait_until(lambda: call(admin, "GET silent") == b"$1\r\n1\r\n", "the silent write")
         wait_until(lambda: "b" in states(port)["test-blocked"], "the client to block")
         before = states(port)
+        del before["test-subscriber"]
 
         cluster.kill(cluster.plain_primary())
 
@@ -111,8 +111,8 @@ def test_state_of_every_connection_is_restored(cluster: ProxiedCluster, port: in
         assert call(aborted, "EXEC").startswith(b"-EXECABORT")
         for expected in (b"*-1\r\n", b"*1\r\n:1\r\n"):
             assert watching.exchange(commands("MULTI", "INCR w", "EXEC"))[-1].raw == expected
-        assert (call(admin, "PUBLISH pa x"), call(admin, "PUBLISH gone x")) == (b":1\r\n", b":0\r\n")
-        assert [item.text for item in subscriber.frames(1)[0]] == [b"pmessage", b"p*", b"pa", b"x"]
+        assert subscriber.frames(1) == [CLOSED]
+        assert call(admin, "PUBLISH gone x") == b":0\r\n"
         wait_until(lambda: monitor.frames(1)[0].text.endswith(b'"PUBLISH" "gone" "x"'), "the monitor's line")
         assert call(admin, "RPUSH queue job") == b":1\r\n"
         assert blocked.frames(1)[0].items[1].text == b"job"
@@ -251,16 +251,21 @@ def test_only_a_transaction_publishes_again_when_it_runs_again(
         while redis.call('INFO', 'server'):find('process_id:' .. ARGV[1] .. '\\r') do end
         return receivers"""
     requests: list[tuple[bytes, ...]] = [(b"EVAL", source, b"1", b"k", str(primary.pid).encode())]
-    repeated = []
+    proxy, repeated = cluster.proxy_process(), []
     if case == "transaction":
         requests = [(b"MULTI",), *requests, (b"PUBLISH", b"news", b"direct"), (b"EXEC",)]
         repeated = [b"script", b"direct"]
-    with Wire(port) as wire, Wire(port) as subscriber:
-        call(subscriber, "SUBSCRIBE news")
+    with Wire(port) as wire, Wire(port) as interrupted, Wire(replica.port) as subscriber:
+        call(interrupted, "SUBSCRIBE news")
         wire.send_raw(b"".join(map(encode, requests)))
-        assert subscriber.frames(1)[0].items[2].text == b"script"
-        kill_process(primary.pid)
+        assert interrupted.frames(1)[0].items[2].text == b"script"
+        # The proxy repeats the request only after the next subscriber has arrived.
+        with suspended(proxy.pid), connect(replica.port) as node:
+            kill_process(primary.pid)
+            wait_until(lambda: node.role()[0] == b"master", "the promotion")
+            call(subscriber, "SUBSCRIBE news")
         assert wire.frames(len(requests))[-1].raw == (b"*2\r\n:1\r\n:1\r\n" if repeated else b":0\r\n")
+        assert interrupted.frames(1) == [CLOSED]
         assert call(wire, "EVAL return(redis.call('PUBLISH','news','last')) 1 k") == b":1\r\n"
         messages = subscriber.frames(len(repeated) + 1)
         assert [message.items[2].text for message in messages] == [*repeated, b"last"]

@@ -158,6 +158,18 @@ def test_cut_off_primary_refuses_reads_once_the_lease_is_lost(
         reader.execute_command(*read.split())
 
 
+def test_cut_off_node_disconnects_its_subscribers_and_refuses_pubsub(
+    page: LeasePage, node: ServedEngine, writer: socket.socket
+) -> None:
+    writer.sendall(b"SUBSCRIBE news\r\n")
+    assert b"subscribe" in writer.recv(100)
+    lose_lease(page)
+    assert writer.recv(100) == b""
+    for command in ("PUBLISH news x", "SPUBLISH news x", "SUBSCRIBE news"):
+        with node.client() as client, pytest.raises(redis.ResponseError, match="cut off"):
+            client.execute_command(*command.split())
+
+
 def test_cut_off_primary_refuses_a_read_that_was_queued_before(
     page: LeasePage, writer: socket.socket
 ) -> None:

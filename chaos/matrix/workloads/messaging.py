@@ -65,7 +65,7 @@ class Queues(Workload):
 
 
 class Subscriptions(Workload):
-    """Checks that subscribers receive messages after the event, and that a planned step loses none."""
+    """Checks that no event loses a message without disconnecting its subscriber, and a planned step none."""
 
     def prepare(self) -> None:
         self._client, self._channel = self.connect(), AtMostOnce()
@@ -89,16 +89,23 @@ class Subscriptions(Workload):
             raise NoProgressError("a published message did not arrive")
 
     def _receive(self, messages: set[str], timeout_s: float | None) -> bool:
-        while not messages <= self._channel.received:
+        """Wait for the messages that follow the latest gap. Return False after a timeout or another gap."""
+        missing = messages - self._channel.received - self._channel.excused
+        while missing:
             if (received := self._subscriber.get_message(timeout=timeout_s)) is None:
                 return False
             if received["type"] in ("message", "pmessage", "smessage"):
                 self._channel.receive(str(received["data"]))
+                missing.discard(str(received["data"]))
+            elif received["type"] == "missed":
+                self._channel.report_gap()
+                return False
         return True
 
     def verify(self, circumstances: Circumstances) -> None:
+        self._receive(self._channel.confirmed, self._client.options.timeout_s)
+        self._channel.check_no_silent_loss()
         if self.port in LOSSLESS_PORTS and circumstances.is_planned and not circumstances.closes_ports:
-            self._receive(self._channel.confirmed, self._client.options.timeout_s)
             self._channel.check_complete()
         # At node ports, PUBLISH counts only the subscribers of one node.
         if self.port not in CLUSTER_PORTS:

@@ -115,6 +115,8 @@ pub const SEGMENT_BEGIN: &[u8] = b"BEGIN";
 pub const SEGMENT_END: &[u8] = b"END";
 /// An unsolicited notice of a planned step on a subscriber's link.
 pub const DEPARTURE_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions are moving\r\n";
+/// The last output on the link of a subscriber that may have missed a message. It revokes a [`DEPARTURE_NOTICE`].
+pub const GAP_NOTICE: &[u8] = b"?TRYAGAIN the subscriber may have missed messages\r\n";
 /// The handshake option that precedes a number, which identifies the client of a subscription link on all nodes. On a
 /// dedicated link, it only requests [`DEPARTURE_NOTICE`].
 pub const SUBSCRIBER_OPTION: &str = "subscriber=";

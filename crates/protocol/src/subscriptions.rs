@@ -12,6 +12,12 @@ pub enum SubscriptionKind {
 }
 
 impl SubscriptionKind {
+    /// Returns whether this subscription receives redirected invalidations. It needs no disconnection after a gap,
+    /// because a message then invalidates all keys.
+    pub fn is_for_invalidations(self, name: &[u8]) -> bool {
+        self == Self::Channel && name == b"__redis__:invalidate"
+    }
+
     /// Parses the topic name used in bus messages.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Channel, Self::Pattern, Self::Shard].into_iter().find(|topic| topic.name() == name)

@@ -140,7 +140,7 @@ pub(crate) struct Shared {
     pub(crate) evicted_clients: AtomicU64,
     /// The number of panics that the workers have contained.
     pub(crate) panics: AtomicU64,
-    /// The number of resubscriptions that may have missed messages.
+    /// The number of subscribers that were disconnected because their link had failed.
     pub(crate) subscription_gaps: AtomicU64,
     pub(crate) last_client_id: AtomicU64,
     pub(crate) latest_round: AtomicU64,

@@ -10,7 +10,14 @@ from client_servers.scripted import ScriptedServer, reply_sequence
 from client_servers.valkey import StandaloneValkey, ValkeyCluster
 from support.waiting import attempts_until_timeout, wait_until
 
-from pycluster.client import Cluster, ConnectionLostError, NoPermissionError, UsageError, key_slot
+from pycluster.client import (
+    Cluster,
+    ConnectionLostError,
+    MissedMessagesError,
+    NoPermissionError,
+    UsageError,
+    key_slot,
+)
 from pycluster.client.pubsub import subscriptions
 
 PROTOCOLS = pytest.mark.parametrize("protocol", [2, 3])
@@ -93,6 +100,20 @@ def test_a_thread_handles_messages_until_it_is_stopped(address: tuple[str, int])
         with pytest.raises(UsageError, match="unhandled"):
             subscriber.run_in_thread()
         subscriber.close()
+
+
+def test_a_thread_reports_missed_messages_to_its_exception_handler(address: tuple[str, int]) -> None:
+    events: queue.Queue[Any] = queue.Queue()
+    with Cluster(*address) as cluster:
+        subscriber = cluster.pubsub()
+        subscriber.subscribe(interrupted=lambda message: events.put(message["data"]))
+        for link in list(subscriber._links.values()):
+            subscriber._drop_link(link)
+        thread = subscriber.run_in_thread(daemon=True, exception_handler=lambda exc, *_: events.put(exc))
+        assert isinstance(events.get(timeout=10), MissedMessagesError)
+        cluster.publish("interrupted", "after")
+        assert events.get(timeout=10) == b"after"
+        thread.stop()
 
 
 def test_resubscription_after_a_restart_reports_missed_messages(shell: str) -> None:

@@ -20,10 +20,11 @@ BATCH = 3
 
 
 class Jobs:
-    """Checks that every job runs exactly once."""
+    """Checks that every job runs exactly once, or with `may_repeat` at least once."""
 
-    def __init__(self):
+    def __init__(self, *, may_repeat=False):
         self._done = list[int]()
+        self._may_repeat = may_repeat
 
         def record(number):
             self._done.append(number)
@@ -34,15 +35,16 @@ class Jobs:
         def step(number):
             for job in range((number - 1) * BATCH, number * BATCH):
                 enqueue(job)
-            wait_until(lambda: len(self._done) >= number * BATCH, "the jobs to finish")
-            assert sorted(self._done) == [*range(number * BATCH)]
+            wait_until(lambda: len(set(self._done)) >= number * BATCH, "the jobs to finish")
+            assert sorted(set(self._done) if self._may_repeat else self._done) == [*range(number * BATCH)]
 
         return step
 
 
 @contextmanager
 def celery_worker(url):
-    jobs = Jobs()
+    # A crash disconnects the worker's control channel, and Celery then requeues its unacknowledged tasks.
+    jobs = Jobs(may_repeat=True)
     with Celery("shop", broker=url.partition("?")[0]) as app:
         task = app.task(shared=False)(jobs.function)
         with start_worker(app, perform_ping_check=False, pool="threads", shutdown_timeout=WAIT_TIMEOUT_S):

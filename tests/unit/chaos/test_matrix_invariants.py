@@ -170,6 +170,16 @@ def test_cursor_must_be_exact_as_a_double():
         check_cursor("SCAN", 2**53)
 
 
+def test_reported_gap_excuses_only_earlier_messages() -> None:
+    channel = AtMostOnce(published={"a"}, confirmed={"a"})
+    channel.report_gap()
+    channel.check_no_silent_loss()
+    channel.published.add("b")
+    channel.confirmed.add("b")
+    with pytest.raises(ViolationError, match="a connected subscriber missed 1 messages, such as b"):
+        channel.check_no_silent_loss()
+
+
 def test_only_confirmed_messages_must_arrive() -> None:
     channel = AtMostOnce(published={"a", "b"}, confirmed={"a"})
     with pytest.raises(ViolationError, match="lost 1 messages"):

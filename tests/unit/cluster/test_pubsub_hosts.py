@@ -18,9 +18,10 @@ from pycluster.bus.pubsub.hosts import (
     SubscriptionsRequest,
 )
 from pycluster.bus.pubsub.hub import PubSubHub
-from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME
+from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME, PubSubRelay
 from pycluster.cluster.messages.local import decode, encode
 from pycluster.cluster.messages.pubsub import PeerDisconnected, PeerListingBegin
+from pycluster.cluster.pubsub.frames import GAP_NOTICE
 
 LOCAL_HOST, REMOTE_HOST = "a" * 40, "b" * 40
 OLD_NODE, NEW_NODE = "c" * 40, "d" * 40
@@ -161,6 +162,22 @@ async def test_idle_connection_is_probed_only_when_it_may_be_dead(
     nursery.cancel_scope.cancel()
 
 
+@pytest.mark.parametrize("is_idle", [False, True])
+async def test_lost_connection_is_a_gap_unless_its_host_was_idle(
+    tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, is_idle: bool
+) -> None:
+    delivered: list[bytes] = []
+    monkeypatch.setattr(PubSubRelay, "deliver", lambda _relay, _nodes, data: delivered.append(data))
+    incoming: Any = FakePeerStream()
+    runner: Any = FakeRunner(OLD_NODE)
+    unused_connect: Any = None
+    bridge = PubSubBridge(PubSubHub(()), runner, tmp_path, unused_connect, random.Random(1))
+    nursery.start_soon(bridge.serve, incoming)
+    await incoming.inject(PublishedMessages(node_ids=(NEW_NODE,), data=b"message", is_idle=is_idle))
+    await incoming.disconnect()
+    assert delivered == ([b"message"] if is_idle else [b"message", GAP_NOTICE])
+
+
 async def test_restored_link_is_logged_and_counted_once(
     tmp_path: Path,
     nursery: trio.Nursery,
@@ -183,5 +200,5 @@ async def test_restored_link_is_logged_and_counted_once(
     await first.disconnect()
     await trio.sleep(60)
     assert (second.sent, hub.gap_count) == ([SubscriptionsRequest()], 1)
-    assert "may have missed messages: the peer closed the connection" in caplog.text
+    assert "subscribers that missed messages: the peer closed the connection" in caplog.text
     nursery.cancel_scope.cancel()

@@ -7,6 +7,7 @@ import trio
 import trio.testing
 
 from pycluster.bus.pubsub.queue import CHUNK_BYTES, QUEUE_BYTES_MAX, MessageQueue
+from pycluster.cluster.pubsub.frames import GAP_NOTICE
 
 A, B = ("a",), ("b",)
 
@@ -35,7 +36,7 @@ async def test_dequeue_blocks_until_a_message_is_queued(nursery: trio.Nursery) -
     assert taken == [(A, b"1")]
 
 
-async def test_full_queue_drops_messages_until_it_is_drained(
+async def test_full_queue_replaces_messages_by_a_gap_notice_until_it_is_drained(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     queue = MessageQueue("host a")
@@ -43,6 +44,6 @@ async def test_full_queue_drops_messages_until_it_is_drained(
     for messages in (large, b"lost", b"lost too"):
         queue.put(A, messages)
     assert caplog.text.count("dropping pub/sub messages for host a") == 1
-    assert await queue.take() == (A, large)
+    assert [await queue.take() for _ in range(2)] == [(A, GAP_NOTICE), (A, large)]
     queue.put(A, b"heard")
     assert await queue.take() == (A, b"heard")

@@ -26,7 +26,10 @@ class RelayHarness:
         self.directory = directory
         self.sent: list[tuple[list[str], bytes]] = []
         self.has_sent = trio.Event()
-        self.relay = PubSubRelay(directory, "host", {LOCAL_NODE: "node-1.sock"}.get, self.forward)
+        changes, self.link_changes = trio.open_memory_channel[bool](10)
+        self.relay = PubSubRelay(
+            directory, "host", {LOCAL_NODE: "node-1.sock"}.get, self.forward, changes.send_nowait
+        )
         self.node = trio.SocketListener(
             trio.socket.from_stdlib_socket(listen_privately(directory / "node-1.sock"))
         )
@@ -55,6 +58,27 @@ async def test_messages_for_remote_nodes_are_forwarded(relay: RelayHarness, nurs
             await stream.send_all(HELLO + batch(f"{REMOTE_NODE} {LOCAL_NODE}".encode(), b"messages"))
             await relay.has_sent.wait()
         assert relay.sent == [([REMOTE_NODE, LOCAL_NODE], b"messages")]
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("frames", "has_gap"),
+    [
+        (b"", False),
+        (batch(b"node", b"message"), True),
+        (batch(b"node", b"message")[:-1], True),
+        (batch(b"node", b"message") + batch(b"", b""), False),
+    ],
+    ids=["unused", "used", "truncated", "ended"],
+)
+async def test_used_link_without_an_end_frame_is_a_gap(
+    relay: RelayHarness, nursery: trio.Nursery, frames: bytes, has_gap: bool
+) -> None:
+    with trio.fail_after(WAIT_TIMEOUT_S):
+        await nursery.start(relay.relay.run)
+        async with await trio.open_unix_socket(relay.directory / RELAY_SOCKET_NAME) as stream:
+            await stream.send_all(HELLO + frames)
+        assert [await relay.link_changes.receive() for _ in range(2)] == [False, has_gap]
         nursery.cancel_scope.cancel()
 
 

@@ -156,6 +156,16 @@ def test_full_subscription_resync_replaces_the_previous_list(state: Subscription
     assert names_known(drain(state, C), A) == {b"new"}
 
 
+def test_node_that_moves_to_another_shard_exchanges_shard_channels_with_it(state: SubscriptionTable) -> None:
+    shard = SubscriptionKind.SHARD
+    subscribe(state, C, b"old", topic=shard)
+    assert [state.set_shard(A, "two") for _ in range(2)] == [True, False]
+    assert drain(state, A) == [PeerSubscriptions(node_id=C, topic=shard, added=(b"old",))]
+    subscribe(state, A, b"new", topic=shard)
+    assert drain(state, C) == [PeerSubscriptions(node_id=A, topic=shard, added=(b"new",))]
+    assert drain(state, B) == []
+
+
 def test_subscriptions_beyond_the_limit_are_rejected(
     state: SubscriptionTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:

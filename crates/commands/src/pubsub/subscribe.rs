@@ -3,7 +3,8 @@
 use pycluster_protocol::{CommandError, Flags, KeyFlags, KeySpec, SubscriptionKind};
 use pycluster_resp::Push;
 use pycluster_server::clients::SessionFlags;
-use pycluster_server::pubsub::{MOVE_MARKER, NAME_BYTES_MAX};
+use pycluster_server::cluster::links::GAP_CHANNEL;
+use pycluster_server::pubsub::{MOVE_MARKER, NAME_BYTES_MAX, NAMES_MAX};
 
 use super::{FLAGS, row};
 use crate::Command;
@@ -33,10 +34,17 @@ fn subscribe_to(call: &mut Call<'_>, topic: SubscriptionKind) -> CommandResult {
             "ERR a channel name or pattern in a cluster can have at most {NAME_BYTES_MAX} bytes"
         )));
     }
-    if call.server.identity.cluster && call.args.iter_from(1).any(|name| name == MOVE_MARKER) {
+    if call.server.identity.cluster
+        && call.args.iter_from(1).any(|name| name == MOVE_MARKER || name == GAP_CHANNEL)
+    {
         return Err(CommandError::from_static(
             "ERR this channel name is reserved for the cluster; use another name",
         ));
+    }
+    if !call.server.pubsub.announcements.has_capacity_for(call.args.len() - 1) {
+        return Err(CommandError::new(format!(
+            "ERR a node in a cluster can have at most {NAMES_MAX} subscribed channels and patterns; use a pattern"
+        )));
     }
     let from_bytes = call.reply.queue.len();
     for name in call.args.iter_from(1) {

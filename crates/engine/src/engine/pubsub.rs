@@ -55,7 +55,7 @@ impl Engine {
     /// The engine is closed, or setting a timer failed.
     pub fn confirm_subscriptions(&mut self, sequence: u64) -> Result<(), EngineError> {
         self.ensure_open()?;
-        self.core.server.pubsub.announcements.acknowledge(sequence);
+        self.core.server.acknowledge_subscriptions(sequence);
         if self.core.server.is_moving_subscriptions() {
             // Python notices the progress of a move only after an iteration.
             self.reactor.waker().wake();
@@ -81,16 +81,12 @@ impl Engine {
     /// Starts a full resync of a peer's subscriptions. The old subscriptions stay in effect until the resync
     /// finishes.
     pub fn begin_peer_resync(&mut self, node_id: &str) {
-        if let Some(subscriptions) = self.core.server.peers.subscriptions_of(node_id) {
-            subscriptions.begin_resync();
-        }
+        self.core.server.peers.begin_resync(node_id);
     }
 
     /// Finishes a full resync of a peer's subscriptions.
     pub fn finish_peer_resync(&mut self, node_id: &str) {
-        if let Some(subscriptions) = self.core.server.peers.subscriptions_of(node_id) {
-            subscriptions.finish_resync();
-        }
+        self.core.server.peers.finish_resync(node_id);
         self.follow_peer_markers();
     }
 

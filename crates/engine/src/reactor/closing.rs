@@ -105,10 +105,14 @@ impl Reactor {
     /// closes every connection.
     pub(crate) fn deliver_last_replies(&mut self, core: &mut Core) {
         let deadline = Instant::now() + EXIT_TIMEOUT;
+        self.end_links(core);
         loop {
             self.close_answered_clients(core);
             self.close_delivered_sockets();
-            if (core.server.clients.is_empty() && self.lingering.is_empty()) || Instant::now() >= deadline {
+            let has_messages = self.flush_ended_links(core);
+            if (core.server.clients.is_empty() && self.lingering.is_empty() && !has_messages)
+                || Instant::now() >= deadline
+            {
                 break;
             }
             std::thread::sleep(EXIT_POLL_INTERVAL);

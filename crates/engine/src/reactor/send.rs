@@ -89,6 +89,9 @@ impl Reactor {
         {
             core.server.withhold_output(client);
         }
+        if core.server.peers.has_unsent_first {
+            self.flush_links(core);
+        }
         let mut sent = 0u64;
         let sendable = client.sendable_bytes();
         let mut remaining = sendable.min(bytes_max);

@@ -103,7 +103,6 @@ impl Client {
     fn open_dedicated_link(&mut self, backend: &mut Backend, node: usize) -> Result<Key, Errno> {
         let key = backend.open_link(&self.pool, node, Lane::Dedicated, SharedLink::default(), Some(self))?;
         self.state_mut().links = vec![key];
-        let tolerates_gap = self.state_mut().tolerates_gap;
         let (address, now_us) = (self.peer_address(), backend.now_us());
         let local_address = rustix::net::getsockname(&self.connection.socket)
             .map_or_else(|_| unknown_address(), format_address);
@@ -129,7 +128,7 @@ impl Client {
             &state.library_version,
             has_lost_watches.as_bytes(),
         ]);
-        state.write_commands(tolerates_gap, |command| link.write_setup(command));
+        state.write_commands(|command| link.write_setup(command));
         link.write_setup(&[READY_COMMAND]);
         for command in state.transaction.iter().flat_map(|transaction| &transaction.commands) {
             if name_of(backend.options.commands.registry, command).starts_with("evalsha")

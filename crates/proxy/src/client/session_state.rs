@@ -165,10 +165,10 @@ impl SessionState {
     }
 
     /// Passes to `write` the commands that restore what the handshake does not carry.
-    pub(crate) fn write_commands(&self, tolerates_gap: bool, mut write: impl FnMut(&[Vec<u8>])) {
+    pub(crate) fn write_commands(&self, mut write: impl FnMut(&[Vec<u8>])) {
         self.modes.values().for_each(|command| write(command));
         self.tracking.iter().for_each(|options| write(&options.command(options.redirect)));
-        let is_checked = !tolerates_gap && self.has_subscriptions();
+        let is_checked = self.has_subscriptions();
         if is_checked {
             write(&[CONTINUE_COMMAND.to_vec(), CONTINUE_BEGIN.to_vec()]);
         }

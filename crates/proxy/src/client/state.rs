@@ -1,9 +1,7 @@
 //! The state that few clients have, and the links that belong to one client.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
-use pycluster_system::log_lines;
 use pycluster_system::sockets::{format_address, unknown_address};
 use pycluster_system::tcp_liveness::reset_on_close;
 use rustix::io::Errno;
@@ -24,8 +22,6 @@ pub(crate) struct ClientState {
     pub transaction: Option<Box<Transaction>>,
     pub watch: Option<Watch>,
     pub subscriptions: Option<Box<Subscriptions>>,
-    /// A node failure has interrupted the subscriptions, so they are restored without a check (`worker/continuity.rs`).
-    pub(crate) tolerates_gap: bool,
     pub tracking: Option<Box<Tracking>>,
     pub(crate) invalidations: HeldInvalidations,
     pub(crate) blocking_tokens: TokenSource,
@@ -68,25 +64,13 @@ impl Client {
         if profile == self.pool.profile {
             return;
         }
-        // Subscriptions depend only on the user.
+        // Subscriptions depend only on the user. Their restore reports the gap, which disconnects the client.
         let changes_user = profile.credentials != self.pool.profile.credentials;
         self.close_links(backend, |lane| lane == Lane::Private || changes_user);
         if let Some(subscriptions) = self.subscriptions_mut().filter(|_| changes_user) {
             subscriptions.needs_restore = true;
-            self.tolerate_gap(backend, "its user has changed");
         }
         self.pool = backend.pool(profile);
-    }
-
-    /// Lets the next resubscription proceed without proof of continuity, and logs and counts the possible gap.
-    pub(crate) fn tolerate_gap(&mut self, backend: &Backend, cause: &str) {
-        if !std::mem::replace(&mut self.state_mut().tolerates_gap, true) {
-            backend.shared.subscription_gaps.fetch_add(1, Ordering::Relaxed);
-            let (port, address) = (backend.options.port, self.peer_address());
-            log_lines::add(&format!(
-                "port {port}: resubscribing client {address}, which may miss messages: {cause}"
-            ));
-        }
     }
 
     pub(crate) fn subscriptions_mut(&mut self) -> Option<&mut Subscriptions> {

@@ -20,9 +20,7 @@ pub(crate) use forward::{Forecast, write_adjusted_reply};
 pub(crate) use merge::Merge;
 pub(crate) use permissions::check_last_request;
 pub(crate) use pubsub::{Subscriptions, deliver_message, is_subscribing};
-pub(crate) use resubscribe::{
-    confirm_restore, fail_restore, is_restoring, restore_subscriptions, retry_restore,
-};
+pub(crate) use resubscribe::{fail_restore, is_restoring, restore_subscriptions, retry_restore};
 pub(crate) use session::push_login;
 pub(crate) use session::{Credentials, log_in};
 pub(crate) use transaction::{Transaction, Watch};

@@ -288,7 +288,6 @@ fn close_if_unsubscribed(client: &mut Client, backend: &mut Backend) {
         .take_if(|subscriptions| subscriptions.names.iter().all(IndexSet::is_empty))
         .is_some()
     {
-        state.tolerates_gap = false;
         client.close_links(backend, |lane| lane == Lane::Subscription);
     }
 }

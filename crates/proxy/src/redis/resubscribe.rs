@@ -35,16 +35,6 @@ pub(crate) fn is_restoring(client: &Client, backend: &Backend) -> bool {
         || links.any(|link| link.lane == Lane::Subscription && !link.pending.is_empty())
 }
 
-/// Handles a node's confirmation of a restore. A gap is tolerated until the subscriptions are back on all their shards.
-pub(crate) fn confirm_restore(client: &mut Client, backend: &Backend) {
-    if client.subscriptions_mut().is_some_and(|subscriptions| !subscriptions.needs_restore)
-        && !is_restoring(client, backend)
-        && backend.routes.primaries().iter().all(|node| node.route.is_available)
-    {
-        client.state_mut().tolerates_gap = false;
-    }
-}
-
 /// Repeats a restore at the next tick.
 pub(crate) fn retry_restore(client: &mut Client, backend: &mut Backend) {
     client.subscriptions_mut().into_iter().for_each(|subscriptions| subscriptions.has_failed_restore = true);
@@ -79,7 +69,6 @@ fn restore(client: &mut Client, backend: &mut Backend) {
         backend.add_subscriber(client.key);
     }
     let (latest_link, now_us) = (client.state_mut().latest_link, backend.now_us());
-    let is_checked = !client.state_mut().tolerates_gap;
     let home = home_shard_id(backend);
     let has_new_home =
         std::mem::replace(&mut subscriptions.home_shard_id, home).is_some_and(|id| Some(id) != home);
@@ -97,20 +86,18 @@ fn restore(client: &mut Client, backend: &mut Backend) {
                 has_failed = true;
                 continue;
             };
-            if is_checked {
-                let is_new_home = has_new_home && route == Route::Home;
-                link.output.array(2);
-                link.output.bulk(CONTINUE_COMMAND);
-                link.output.bulk(if is_new_home { CONTINUE_BEGIN_HOME } else { CONTINUE_BEGIN });
-            }
+            let is_new_home = has_new_home && route == Route::Home;
+            link.output.array(2);
+            link.output.bulk(CONTINUE_COMMAND);
+            link.output.bulk(if is_new_home { CONTINUE_BEGIN_HOME } else { CONTINUE_BEGIN });
             link.output.array(1 + names.len());
             link.output.bulk(kind.confirmation_types().0.as_bytes());
             names.iter().for_each(|name| link.output.bulk(name));
             // A subscription command has no reply, so the next command marks its end.
-            let end: &[&[u8]] = if is_checked { &[CONTINUE_COMMAND, CONTINUE_END] } else { &[b"ONCE"] };
-            link.output.array(end.len());
-            end.iter().for_each(|arg| link.output.bulk(arg));
-            link.push_pending(Pending { leading_replies: is_checked.into(), ..Pending::default() }, now_us);
+            link.output.array(2);
+            link.output.bulk(CONTINUE_COMMAND);
+            link.output.bulk(CONTINUE_END);
+            link.push_pending(Pending { leading_replies: 1, ..Pending::default() }, now_us);
             if !used_links.contains(&link.key) {
                 used_links.push(link.key);
             }

@@ -122,7 +122,6 @@ pub(super) fn complete(client: &mut Client, backend: &mut Backend, operations: R
         (None, Change::Reset) => {
             client.close_links(backend, |_| true);
             let state = client.state_mut();
-            state.tolerates_gap = false;
             (state.name, state.transaction, state.watch, state.subscriptions, state.tracking) =
                 Default::default();
             client.set_profile(backend, client.pool.profile.after_reset());

@@ -5,8 +5,8 @@ use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use pycluster_protocol::proxy_link::{
-    ALLOWED_NOTICE, DEPARTURE_NOTICE, DISK_READ_REPLY, LARGE_REPLY, PUBLISHED_NOTICE, SHARED_BYTES_MAX,
-    SKIPPED_REPLY, USER_CHANGED_NOTICE, is_transient,
+    ALLOWED_NOTICE, DEPARTURE_NOTICE, DISK_READ_REPLY, GAP_NOTICE, LARGE_REPLY, PUBLISHED_NOTICE,
+    SHARED_BYTES_MAX, SKIPPED_REPLY, USER_CHANGED_NOTICE, is_transient,
 };
 use pycluster_protocol::{CommandError, error_code};
 use pycluster_resp::HALT_BYTE;
@@ -161,6 +161,10 @@ impl Worker {
         if frame[0] == HALT_BYTE && handle_notice(link, frame) {
             return Ok(None);
         }
+        if frame[0] == HALT_BYTE && frame == GAP_NOTICE {
+            (link.is_departing, link.is_being_replaced) = (false, false);
+            return Err(LinkFailure::Lost("its primary reports a gap".to_owned()));
+        }
         if (link.lane == Lane::Dedicated || link.is_tracking) && self.handle_own_frame(key, frame)? {
             return Ok(None);
         }
@@ -236,9 +240,8 @@ impl Worker {
         } else if let Some(link) = self.backend.links.get(key).filter(|link| link.lane == Lane::Subscription)
             && let Some(client) = self.clients.get_mut(link.owner)
         {
-            match replacement.as_deref().and_then(error_text) {
-                Some(error) => redis::fail_restore(client, &mut self.backend, error),
-                None => redis::confirm_restore(client, &self.backend),
+            if let Some(error) = replacement.as_deref().and_then(error_text) {
+                redis::fail_restore(client, &mut self.backend, error);
             }
             enqueue(&mut self.queued, client);
         }

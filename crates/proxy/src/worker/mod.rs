@@ -59,7 +59,6 @@ pub(crate) struct Worker {
     retired: Vec<Key>,
     next_tick_us: u64,
     next_sweep_us: u64,
-    hangs: continuity::HangDetector,
     /// The incarnation that served pub/sub at the last check.
     home: Option<u64>,
     rounds: rounds::Rounds,
@@ -85,7 +84,6 @@ impl Worker {
             retired: Vec::new(),
             next_tick_us: 0,
             next_sweep_us: 0,
-            hangs: continuity::HangDetector::default(),
             home: None,
             rounds: rounds::Rounds::default(),
             outbox: None,
@@ -124,7 +122,6 @@ impl Worker {
             Err(error) => return Err(error.into()),
         };
         self.backend.now = clock();
-        self.hangs.record_iteration(self.backend.now_us(), self.clients.len() > 0);
         for event in ready {
             let (token, flags) = (event.data.u64(), event.flags);
             let is_readable = flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR);

@@ -48,7 +48,6 @@ impl Worker {
                 if let Some(dedicated) = client.dedicated.as_deref_mut() {
                     dedicated.state.id = integer(frame).map_or(dedicated.state.id, i64::unsigned_abs);
                     dedicated.is_ready = is_ready;
-                    client.state_mut().tolerates_gap &= !is_ready;
                 } else if is_ready {
                     client.receive_tracking_ready(&mut self.backend);
                 }

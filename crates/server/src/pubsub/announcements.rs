@@ -18,6 +18,8 @@ const NAMES_PER_BATCH: usize = 1_000;
 const BATCH_BYTES: usize = 64 << 10;
 /// Longer names do not fit into a bus frame, so a node with slots refuses to subscribe to them.
 pub const NAME_BYTES_MAX: usize = 12 << 20;
+/// The bus distributes at most this many names of one node (`NAMES_PER_NODE_MAX`).
+pub const NAMES_MAX: usize = 1_000_000;
 /// Maximum number of queued changes. Beyond it, the full list is announced again instead.
 const CHANGES_MAX: usize = 1_000_000;
 
@@ -48,8 +50,8 @@ pub struct TopicChanges {
 /// The names that have local subscribers, and the progress of announcing them.
 #[derive(Debug)]
 pub struct Announcements {
-    /// The names that have subscribers, by topic.
-    names: [NameTable<()>; 3],
+    /// The names that have subscribers, by topic, each with the sequence number of its announcement.
+    names: [NameTable<u64>; 3],
     hasher: KeyHasher,
     /// Whether this node belongs to a cluster. A standalone node records nothing.
     is_cluster: bool,
@@ -69,6 +71,8 @@ pub struct Announcements {
     /// The latest change that all other nodes have acknowledged. `None` while there is no bus or a node is
     /// unresponsive.
     acknowledged: Option<u64>,
+    /// While acknowledgements are not awaited, the last one that arrived.
+    acknowledged_before_timeout: Option<u64>,
 }
 
 impl Announcements {
@@ -86,6 +90,7 @@ impl Announcements {
             last_change: 1,
             last_subscription: 0,
             acknowledged: None,
+            acknowledged_before_timeout: None,
         }
     }
 
@@ -97,7 +102,7 @@ impl Announcements {
         let hash = self.hasher.hash(name);
         let names = &mut self.names[topic as usize];
         if subscribed {
-            names.insert(hash, name, ());
+            names.insert(hash, name, self.last_change + 1);
         } else {
             names.remove(hash, name);
         }
@@ -194,14 +199,28 @@ impl Announcements {
     }
 
     /// Records that all other nodes have acknowledged the changes up to `number`.
-    pub fn acknowledge(&mut self, number: u64) {
+    ///
+    /// After a timeout, returns the previous acknowledgement. Later subscriptions were confirmed while some node
+    /// did not know them.
+    pub fn acknowledge(&mut self, number: u64) -> Option<u64> {
         self.acknowledged = self.acknowledged.max(Some(number));
+        self.acknowledged_before_timeout.take()
+    }
+
+    /// Returns whether a name's announcement follows the change with this sequence number.
+    pub(crate) fn is_announced_after(&self, topic: SubscriptionKind, name: &[u8], sequence: u64) -> bool {
+        self.names[topic as usize].get(self.hasher.hash(name), name).is_some_and(|own| *own > sequence)
+    }
+
+    /// Returns whether `count` more subscriptions can be announced. Each adds a name or a count marker.
+    pub fn has_capacity_for(&self, count: usize) -> bool {
+        !self.is_cluster || self.names.iter().map(NameTable::len).sum::<usize>() + count <= NAMES_MAX
     }
 
     /// Confirms subscriptions immediately until the next acknowledgement arrives. Otherwise a hung node would
     /// delay every subscription.
     pub(crate) fn stop_waiting_for_acks(&mut self) {
-        self.acknowledged = None;
+        self.acknowledged_before_timeout = self.acknowledged.take().or(self.acknowledged_before_timeout);
     }
 
     /// Returns the latest change that all other nodes have acknowledged, or `u64::MAX` if acknowledgements

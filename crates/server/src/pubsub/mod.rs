@@ -7,7 +7,7 @@ mod count_markers;
 pub(crate) mod moves;
 
 pub(crate) use announcements::Announcements;
-pub use announcements::{AnnouncementBatch, NAME_BYTES_MAX, TopicChanges};
+pub use announcements::{AnnouncementBatch, NAME_BYTES_MAX, NAMES_MAX, TopicChanges};
 pub(crate) use count_markers::CountMarkers;
 pub use moves::MOVE_MARKER;
 
@@ -179,7 +179,9 @@ impl PubSub {
         let was_filtered = session.flags.contains(SessionFlags::BECOMES_HOME) && receives_events(topic, name);
         let is_subscribed =
             self.subscribers(topic, name).is_some_and(|clients| clients.contains(&session.key));
-        (is_subscribed && !was_filtered) || self.moves.awaits(session, topic, name)
+        (is_subscribed && !was_filtered)
+            || self.moves.awaits(session, topic, name)
+            || topic.is_for_invalidations(name)
     }
 
     /// Unsubscribes a client. Returns false if it was not subscribed.

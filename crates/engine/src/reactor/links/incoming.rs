@@ -29,6 +29,8 @@ pub(super) struct IncomingLink {
     pub(crate) sender: String,
     /// Received bytes that have not been delivered yet.
     pub input: Vec<u8>,
+    /// Messages have arrived without a later end frame, so the sender may have further ones.
+    is_used: bool,
 }
 
 impl Reactor {
@@ -40,9 +42,10 @@ impl Reactor {
         rustix::io::ioctl_fionbio(&socket, true)?;
         let link_id = self.links.next_id();
         self.poll.add(&socket, Source::Link(link_id), true, false)?;
-        self.links
-            .incoming
-            .insert(link_id, IncomingLink { socket, sender: String::new(), input: Vec::new() });
+        self.links.incoming.insert(
+            link_id,
+            IncomingLink { socket, sender: String::new(), input: Vec::new(), is_used: false },
+        );
         Ok(())
     }
 
@@ -88,6 +91,10 @@ impl Reactor {
     fn close_incoming_link(&mut self, core: &mut Core, link_id: u32, reason: &str) {
         if let Some(incoming) = self.links.incoming.remove(&link_id) {
             self.poll.remove_before_close(&incoming.socket);
+            let has_partial_frame = !incoming.sender.is_empty() && !incoming.input.is_empty();
+            if incoming.is_used || has_partial_frame {
+                core.server.disconnect_subscribers("the link from a publishing node was interrupted");
+            }
             let reason = reason.to_owned();
             core.server.peers.record_closed(ClosedLink { name: incoming.sender, is_outgoing: false, reason });
         }
@@ -105,16 +112,23 @@ fn deliver_messages(server: &mut Server, incoming: &mut IncomingLink) -> Result<
     let delivered = loop {
         let frame = parse(&incoming.input[at..]).map_err(|error| error.to_string())?;
         let Some((frame, length)) = frame else { break DeliveryProgress::All };
+        incoming.is_used = !matches!(frame, Frame::Hello { .. } | Frame::End);
         match frame {
             Frame::Hello { node_id } if incoming.sender.is_empty() && !node_id.is_empty() => {
                 incoming.sender = String::from_utf8_lossy(node_id).into_owned();
             }
-            Frame::Message { .. } | Frame::Batch { .. } if incoming.sender.is_empty() => {
+            Frame::Message { .. } | Frame::Batch { .. } | Frame::Gap { .. } | Frame::End
+                if incoming.sender.is_empty() =>
+            {
                 return Err("the peer sent a message before its hello frame".to_owned());
             }
             Frame::Hello { .. } => return Err("the peer sent a second hello frame".to_owned()),
             // Batch frames matter only to the process that forwards the messages.
-            Frame::Batch { .. } => {}
+            Frame::Batch { .. } | Frame::End => {}
+            Frame::Gap { subscription: Some((topic, name)) } => server.disconnect_subscribers_of(topic, name),
+            Frame::Gap { subscription: None } => {
+                server.disconnect_subscribers("a link between the nodes has lost messages");
+            }
             Frame::Message { topic: SubscriptionKind::Shard, channel, message } => {
                 server.publish_in_shard(channel, message);
             }

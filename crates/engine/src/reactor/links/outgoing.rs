@@ -45,18 +45,36 @@ impl Reactor {
         let link_id = self.links.next_id();
         self.poll.add(&socket, Source::Link(link_id), true, false)?;
         self.links.outgoing.insert(link_id, OutgoingLink { socket, awaits_writable: false });
-        link.state = LinkState::Up(link_id);
+        link.mark_connected(link_id);
         self.flush_link(core, link_id);
         Ok(())
     }
 
     /// Removes a node that has left. Returns true if its link was closed because no other node uses it.
     pub(crate) fn remove_peer(&mut self, core: &mut Core, node_id: &str) -> bool {
-        let Some(link) = core.server.peers.remove(node_id) else { return false };
+        let Some(mut link) = core.server.peers.remove(node_id) else { return false };
         if let LinkState::Up(link_id) = link.state {
+            if let Some(outgoing) = self.links.outgoing.get(&link_id) {
+                link.push_end();
+                // After a failure, the receiver misses the end frame and reports the gap.
+                let _ = flush(&outgoing.socket, &mut link);
+            }
             self.close_outgoing_link(link_id);
         }
         true
+    }
+
+    /// Ends the links of a node that exits in order, so that their receivers keep their subscribers.
+    pub(in crate::reactor) fn end_links(&mut self, core: &mut Core) {
+        core.server.peers.iter_mut().for_each(Link::push_end);
+    }
+
+    /// Continues to send after [`Reactor::end_links`]. Returns whether a connected link still has unsent frames.
+    pub(in crate::reactor) fn flush_ended_links(&mut self, core: &mut Core) -> bool {
+        for link_id in self.links.outgoing.keys().copied().collect::<Vec<_>>() {
+            self.flush_link(core, link_id);
+        }
+        self.links.outgoing.values().any(|outgoing| outgoing.awaits_writable)
     }
 
     fn close_outgoing_link(&mut self, link_id: u32) {
@@ -69,6 +87,7 @@ impl Reactor {
     #[inline]
     pub(in crate::reactor) fn flush_links(&mut self, core: &mut Core) {
         if std::mem::take(&mut core.server.peers.has_unsent) {
+            core.server.peers.has_unsent_first = false;
             self.flush_all_links(core);
         }
     }

@@ -18,6 +18,8 @@ fn received_messages(wire: &mut TestClient, received: &mut Vec<u8>) -> Vec<Strin
         if let Frame::Message { topic, channel, message } = frame {
             let words = [topic.name().as_bytes(), channel, message].join(&b' ');
             messages.push(String::from_utf8_lossy(&words).into_owned());
+        } else if matches!(frame, Frame::Gap { .. }) {
+            messages.push("gap".to_owned());
         }
         at += length;
     }
@@ -50,7 +52,8 @@ fn messages_published_before_connecting_are_sent_in_order() {
     assert_eq!((link.received(), closed_links(&mut host)), ("<closed>".to_owned(), vec![]));
     host.forget_peer(PEER_ID);
     host.run(&mut publisher, "PUBLISH news 6");
-    assert_eq!(newer.received(), "<closed>");
+    let last = newer.received_bytes();
+    assert_eq!((parse(&last), &last[9..]), (Ok(Some((Frame::End, 9))), &b"<closed>"[..]));
 }
 
 #[test]
@@ -75,6 +78,7 @@ fn messages_from_other_nodes_reach_local_subscribers() {
     drop(incoming);
     host.run_until_idle();
     assert_eq!(closed_links(&mut host), [(false, String::new())]);
+    assert_eq!(subscriber.received(), "<closed>");
 }
 
 #[test]
@@ -117,7 +121,7 @@ fn non_reading_peer_is_disconnected_and_its_queue_is_dropped() {
     // The peer has recovered and a new link is created.
     let mut link = host.open_outgoing_link(PEER_ID);
     host.run(&mut publisher, "PUBLISH x heard");
-    assert_eq!(received_messages(&mut link, &mut Vec::new()), ["channel x heard"]);
+    assert_eq!(received_messages(&mut link, &mut Vec::new()), ["gap", "channel x heard"]);
     link.send_bytes(b"x");
     host.run_until_idle();
     assert_eq!(closed_links(&mut host), [(true, "the peer sent data on a one-way link".to_owned())]);

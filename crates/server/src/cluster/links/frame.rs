@@ -20,6 +20,11 @@ const KIND_BATCH: u8 = 4;
 /// The protocol name and version, sent in the first frame.
 const PROTOCOL: &[u8] = b"pycluster-link 1";
 
+/// The shard channel that carries gap notices. No client can subscribe to it, so an earlier release discards them.
+pub const GAP_CHANNEL: &[u8] = b"\0subscribers:gap";
+/// An empty batch for no node. It ends a link whose sender has sent all its messages.
+pub(super) const END_FRAME: [u8; HEADER_BYTES] = [KIND_BATCH, 0, 0, 0, 0, 0, 0, 0, 0];
+
 /// A parsed frame that borrows from the receive buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
@@ -30,6 +35,10 @@ pub enum Frame<'a> {
     /// The next `bytes` bytes are message frames, each for at least one of the nodes in the space-separated
     /// `node_ids`.
     Batch { node_ids: &'a [u8], bytes: usize },
+    /// The receiver may have missed messages for this subscription, or for any if it is `None`.
+    Gap { subscription: Option<(SubscriptionKind, &'a [u8])> },
+    /// The sender has sent all its messages.
+    End,
 }
 
 /// An error from parsing a frame.
@@ -81,6 +90,16 @@ pub(super) fn message_header(
     (channel.len() + message.len() <= FRAME_BYTES_MAX).then(|| encode_header(kind, channel, message))
 }
 
+/// Encodes the message of a gap notice for one subscription. An empty message stands for all subscriptions.
+pub(super) fn encode_gap(topic: SubscriptionKind, name: &[u8]) -> Vec<u8> {
+    [topic.name().as_bytes(), b" ", name].concat()
+}
+
+fn decode_gap(message: &[u8]) -> Option<(SubscriptionKind, &[u8])> {
+    let (topic, name) = message.split_at(message.iter().position(|byte| *byte == b' ')?);
+    Some((SubscriptionKind::from_name(str::from_utf8(topic).ok()?)?, &name[1..]))
+}
+
 /// Parses the frame at the start of `bytes`, and returns it with its length. Returns `None` if it is
 /// incomplete.
 ///
@@ -109,6 +128,8 @@ pub fn parse(bytes: &[u8]) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let Some(strings) = rest.get(..declared_bytes as usize) else { return Ok(None) };
     let (one, other) = strings.split_at(first as usize);
     let frame = match kind {
+        KIND_BATCH if first == 0 && second == 0 => Frame::End,
+        KIND_SHARD_MESSAGE if one == GAP_CHANNEL => Frame::Gap { subscription: decode_gap(other) },
         KIND_BATCH => Frame::Batch { node_ids: one, bytes: second as usize },
         KIND_CHANNEL_MESSAGE => {
             Frame::Message { topic: SubscriptionKind::Channel, channel: one, message: other }

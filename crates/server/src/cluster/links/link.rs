@@ -6,7 +6,7 @@ use pycluster_protocol::SubscriptionKind;
 use pycluster_resp::{Mark, SendQueue};
 
 use super::PeerSubscriptions;
-use super::frame::batch_header;
+use super::frame::{END_FRAME, GAP_CHANNEL, batch_header, message_header};
 
 /// Default limit of a link's send queue, overridden by `cluster-link-sendbuf-limit`. A link that exceeds the
 /// limit is dropped along with its queued messages.
@@ -23,7 +23,7 @@ pub enum LinkState {
     Connecting,
     /// Connected, and registered in the reactor under this index.
     Up(u32),
-    /// The connection was lost. Messages are dropped until it is re-established.
+    /// The connection was lost. Messages are dropped until it is re-established, and a gap notice follows.
     Lost,
 }
 
@@ -72,6 +72,8 @@ pub struct Link {
     batch: Option<Batch>,
     /// The send queue has exceeded its limit.
     pub is_full: bool,
+    /// A frame has been queued or dropped, so the loss of the connection is a gap.
+    pub is_used: bool,
 }
 
 impl Link {
@@ -84,6 +86,7 @@ impl Link {
             queue: SendQueue::default(),
             batch: None,
             is_full: false,
+            is_used: false,
         }
     }
 
@@ -120,6 +123,7 @@ impl Link {
         shared: Option<&Arc<Vec<u8>>>,
         queue_bytes_max: usize,
     ) -> bool {
+        self.is_used = true;
         self.is_full |= self.queue.len() > queue_bytes_max;
         if self.is_full || self.state == LinkState::Lost {
             return false;
@@ -151,6 +155,34 @@ impl Link {
         }
         let bytes = self.queue.len() - batch.bytes_before;
         self.queue.insert(batch.start, batch_header(&node_ids, bytes));
+    }
+
+    /// Queues a gap notice for the peer `node_id`, or for all peers if it is `None`.
+    pub(super) fn push_gap(&mut self, node_id: Option<&str>, notice: &[u8], queue_bytes_max: usize) {
+        let header = message_header(SubscriptionKind::Shard, GAP_CHANNEL, notice)
+            .expect("a subscription's name is shorter than a frame");
+        self.close_batch();
+        if self.push([&header[..], GAP_CHANNEL], notice, None, queue_bytes_max) {
+            for peer in &mut self.peers {
+                peer.is_recipient = node_id.is_none_or(|node_id| peer.node_id == node_id);
+            }
+            self.close_batch();
+        }
+    }
+
+    /// Records a new connection. If the previous one may have lost messages, queues a gap notice.
+    pub fn mark_connected(&mut self, number: u32) {
+        if std::mem::replace(&mut self.state, LinkState::Up(number)) == LinkState::Lost && self.is_used {
+            self.push_gap(None, b"", usize::MAX);
+        }
+    }
+
+    /// Queues the frame that ends the link in order, unless a message has been dropped.
+    pub fn push_end(&mut self) {
+        self.close_batch();
+        if !self.is_full {
+            self.queue.push(&END_FRAME);
+        }
     }
 
     /// Marks the connection as lost and discards the queued messages.

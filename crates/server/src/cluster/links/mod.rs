@@ -9,7 +9,7 @@ mod name_table;
 mod peer_subscriptions;
 mod peers;
 
-pub use frame::{FRAME_BYTES_MAX, Frame, encode_hello, parse};
+pub use frame::{FRAME_BYTES_MAX, Frame, GAP_CHANNEL, encode_hello, parse};
 pub use link::{Link, LinkState, QUEUE_BYTES_MAX};
 pub(crate) use name_table::{NameTable, SEGMENT_COUNT, name_hasher};
 pub(crate) use peer_subscriptions::PeerSubscriptions;

@@ -38,7 +38,6 @@ fn segment_of(hash: u64) -> usize {
 }
 
 impl<T> NameTable<T> {
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.len
     }

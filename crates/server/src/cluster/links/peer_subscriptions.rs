@@ -55,6 +55,15 @@ impl PeerSubscriptions {
         names.map(|(topic, name)| CountMarkers::new(topic, name).count(is_announced)).sum()
     }
 
+    /// Returns whether this subscription is in effect.
+    pub(super) fn contains(&self, topic: SubscriptionKind, hash: u64, name: &[u8]) -> bool {
+        match topic {
+            SubscriptionKind::Channel => self.channels.get(hash, name).is_some(),
+            SubscriptionKind::Shard => self.shards.get(hash, name).is_some(),
+            SubscriptionKind::Pattern => self.patterns.contains_key(name),
+        }
+    }
+
     /// Adds a subscription.
     pub fn add(&mut self, topic: SubscriptionKind, hash: u64, name: &[u8]) {
         let generation = self.generation;

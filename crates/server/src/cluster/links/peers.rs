@@ -1,12 +1,13 @@
 //! The peers that have pub/sub subscriptions, and message routing to them.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use pycluster_protocol::SubscriptionKind;
 use pycluster_store::keyspace::KeyHasher;
 
 use super::PeerSubscriptions;
-use super::frame::message_header;
+use super::frame::{encode_gap, message_header};
 use super::link::{Link, LinkState, Peer, PublishedMessage, QUEUE_BYTES_MAX};
 use super::name_table::name_hasher;
 
@@ -32,6 +33,13 @@ pub struct Peers {
     hasher: KeyHasher,
     /// Whether messages have been queued since the reactor last flushed the links.
     pub has_unsent: bool,
+    /// Whether the first message of a link is unsent. It must leave before the reply to its publisher, because the
+    /// receiver sees no gap in the end of an unused link.
+    pub has_unsent_first: bool,
+    /// Whether this node has ever published a message.
+    has_published: bool,
+    /// The peers whose full list of subscriptions is arriving.
+    resyncing: HashSet<String>,
     closed: Vec<ClosedLink>,
     /// Subscriptions of removed peers, which are freed incrementally.
     garbage: Vec<PeerSubscriptions>,
@@ -46,6 +54,9 @@ impl Default for Peers {
             links: Vec::new(),
             hasher: name_hasher(),
             has_unsent: false,
+            has_unsent_first: false,
+            has_published: false,
+            resyncing: HashSet::new(),
             closed: Vec::new(),
             garbage: Vec::new(),
             queue_bytes_max: QUEUE_BYTES_MAX,
@@ -75,7 +86,25 @@ impl Peers {
         self.links.iter_mut()
     }
 
+    /// Starts a full resync of a peer's subscriptions. The old ones stay in effect until it finishes.
+    pub fn begin_resync(&mut self, node_id: &str) {
+        self.resyncing.insert(node_id.to_owned());
+        if let Some(subscriptions) = self.subscriptions_of(node_id) {
+            subscriptions.begin_resync();
+        }
+    }
+
+    /// Finishes a full resync of a peer's subscriptions.
+    pub fn finish_resync(&mut self, node_id: &str) {
+        self.resyncing.remove(node_id);
+        if let Some(subscriptions) = self.subscriptions_of(node_id) {
+            subscriptions.finish_resync();
+        }
+    }
+
     /// Adds and removes subscriptions of a peer. `name` is the socket of its link.
+    ///
+    /// The peer may have confirmed a subscription long before a resync reveals it, so it gets a gap notice.
     pub fn update_subscriptions(
         &mut self,
         node_id: &str,
@@ -97,13 +126,26 @@ impl Peers {
         for name in removed {
             subscriptions.remove(topic, self.hasher.hash(name), name);
         }
+        let may_have_missed = self.has_published && self.resyncing.contains(node_id);
+        let mut missed = Vec::new();
         for name in added {
-            subscriptions.add(topic, self.hasher.hash(name), name);
+            let hash = self.hasher.hash(name);
+            if may_have_missed && !subscriptions.contains(topic, hash, name) {
+                missed.push(name);
+            }
+            subscriptions.add(topic, hash, name);
+        }
+        if let Some(link) = self.links.iter_mut().find(|link| link.name == name) {
+            for name in missed {
+                link.push_gap(Some(node_id), &encode_gap(topic, name), self.queue_bytes_max);
+                self.has_unsent = true;
+            }
         }
     }
 
     /// Removes a peer. Also removes and returns its link if no other peer uses it.
     pub fn remove(&mut self, node_id: &str) -> Option<Link> {
+        self.resyncing.remove(node_id);
         let has_id = |peer: &Peer| peer.node_id == node_id;
         let (index, at) = self
             .links
@@ -181,6 +223,7 @@ impl Peers {
     /// Queues a message for the peers that subscribe to it.
     #[inline]
     pub fn publish(&mut self, topic: SubscriptionKind, channel: &[u8], message: &[u8]) {
+        self.has_published = true;
         if !self.links.is_empty() {
             self.publish_to_links(topic, channel, message);
         }
@@ -200,6 +243,7 @@ impl Peers {
             if message.len() >= SHARED_BYTES_MIN && shared.is_none() {
                 shared = Some(Arc::new(message.to_vec()));
             }
+            self.has_unsent_first |= !link.is_used;
             let is_queued = link.push([&header[..], channel], message, shared.as_ref(), self.queue_bytes_max);
             self.dropped += u64::from(!is_queued);
             self.has_unsent = true;
@@ -233,7 +277,10 @@ mod tests {
                     batch_end = at + bytes;
                     [b"for ", node_ids].concat()
                 }
-                Frame::Hello { .. } => panic!("unexpected hello frame in a send queue"),
+                Frame::Gap { subscription } => {
+                    [&b"gap "[..], subscription.map_or(&b"all"[..], |(_, name)| name)].concat()
+                }
+                Frame::Hello { .. } | Frame::End => panic!("unexpected frame in a send queue"),
             };
             found.push(String::from_utf8_lossy(&line).into_owned());
         }
@@ -310,6 +357,25 @@ mod tests {
         while peers.cleanup_step() {}
         publish(&mut peers, &["old", "both", "new"]);
         assert_eq!(drain_queue(&mut peers, "a"), ["for a", "both x", "new x"]);
+    }
+
+    #[test]
+    fn subscription_that_only_a_resync_reveals_to_a_publisher_gets_a_gap_notice() {
+        let mut peers = Peers::default();
+        peers.begin_resync("a");
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"listed"], &[]);
+        peers.finish_resync("a");
+        publish(&mut peers, &["unknown"]);
+        change_subscriptions(&mut peers, "a", SubscriptionKind::Channel, &[b"added"], &[]);
+        peers.begin_resync("a");
+        change_subscriptions(
+            &mut peers,
+            "a",
+            SubscriptionKind::Channel,
+            &[b"listed", b"added", b"unknown"],
+            &[],
+        );
+        assert_eq!(drain_queue(&mut peers, "a"), ["for a", "gap unknown"]);
     }
 
     #[test]

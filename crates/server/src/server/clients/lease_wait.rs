@@ -46,6 +46,9 @@ impl Server {
         if self.ownership.lease.is_lost() {
             self.time_out_remote_waits();
         }
+        if self.is_cut_off_from_messages() {
+            self.disconnect_subscribers("this host is cut off from the majority");
+        }
         let refuses_reads = self.refuses_reads();
         if !std::mem::replace(&mut self.ownership.lease.refused_reads, refuses_reads) && refuses_reads {
             self.invalidate_all();

@@ -10,6 +10,7 @@ pub mod deferred;
 mod disconnects;
 mod lease_wait;
 mod memory_shortage;
+mod message_gaps;
 mod output_limit;
 mod pause;
 mod permission;

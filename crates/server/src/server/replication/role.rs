@@ -37,7 +37,9 @@ impl Core {
         server.replication.close_upstream(&mut server.clients);
         server.fail_export(&mut self.keyspace, "this node is no longer the primary of its shard");
         server.ownership.imports.abort_all(&mut server.clients);
-        if !server.replication.is_replica() {
+        if server.replication.is_replica() {
+            server.disconnect_stream_subscribers("this replica has a new primary");
+        } else {
             server.dispatch_changes(&mut self.keyspace);
             server.replication.upstream_db = 0;
             if !server.replication.has_backlog {
@@ -139,6 +141,7 @@ impl Server {
         self.replication.upstream = None;
         self.replication.was_promoted = true;
         self.close_departed_links();
+        self.disconnect_stream_subscribers("this replica was promoted");
         let (id, end) = (new_replication_id(&mut self.rng), self.stream.log.end());
         self.replication.history.shift_replication_id(id, end);
         if std::mem::take(&mut self.replication.needs_full_sync) {

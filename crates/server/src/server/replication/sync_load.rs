@@ -97,6 +97,7 @@ impl Core {
         let freeing = free_in_background(std::mem::replace(&mut self.keyspace, keyspace));
         self.keyspace.expiry_mode = ExpiryMode::Hide;
         self.server.on_keyspace_replaced(&mut self.keyspace);
+        self.server.disconnect_stream_subscribers("this replica needed a full sync");
         freeing
     }
 

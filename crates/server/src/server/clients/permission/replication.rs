@@ -50,6 +50,9 @@ pub(super) fn check_replication_state(
     spec: &CommandSpec,
     flags: Flags,
 ) -> Result<(), CommandError> {
+    if server.refuses_pubsub(session, spec) {
+        return Err(server.ownership.lease.error());
+    }
     let settings = &server.config.replication;
     let writes = flags.contains(Flags::WRITE);
     let Some(upstream) = &server.replication.upstream else {
