@@ -78,7 +78,8 @@ const programs = {
     const { createAdapter } = require("@socket.io/redis-adapter");
     const { Server } = require("socket.io");
     const { io } = require("socket.io-client");
-    const adapter = () => createAdapter(connectIoredis(), connectIoredis());
+    // A crash closes a subscriber's connection, and ioredis resubscribes. A duplicate has no listeners.
+    const adapter = (publisher = connectIoredis()) => createAdapter(publisher, publisher.duplicate());
     const http = require("node:http").createServer().listen(0, "127.0.0.1");
     await once(http, "listening");
     new Server(http, { adapter: adapter() });
