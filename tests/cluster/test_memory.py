@@ -99,7 +99,7 @@ def test_redis_port_is_reported_before_it_is_full_and_its_limit_is_never_lowered
 
     with redis.Redis(port=jobs) as queue:
         queue.config_set("maxmemory", "50mb")
-        while queue.info("memory")["used_memory"] < 47 * MIB:
+        while queue.info("memory")["used_memory"] < 46 * MIB:
             queue.rpush("jobs", os.urandom(changing_size(100_000, queue.llen("jobs") // 50)))
         raised = command_line.run("up", "--cache", "180mb")
         assert f"maxmemory of port {jobs} keeps its value from CONFIG SET" in raised.stderr
