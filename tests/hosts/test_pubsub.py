@@ -86,7 +86,7 @@ def test_failure_on_the_publishers_host_disconnects_subscribers(hosts: tuple[Hos
             second.power_cut()
         else:
             node = psutil.Process(publisher.info("server")["process_id"])
-            siblings = node.parent().children()
+            siblings = psutil.Process(node.ppid()).children()
             kill_process(
                 node.pid
                 if fault == "node"
