@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import ssl
 from pathlib import Path
 
@@ -49,6 +50,13 @@ def expect_only_passwords(visitor: Visitor, config: ClusterConfig, directory: Pa
     attrs.evolve(visitor, login=("ada", "secret")).expect(SERVED, config, directory)
 
 
+def expect_denied(*links: socket.socket) -> None:
+    """Check that protected mode refuses the next command on each connection."""
+    for link in links:
+        link.sendall(b"PING\r\n")
+        assert link.recv(1_024).startswith(b"-DENIED")
+
+
 def wait_until_served(visitor: Visitor, config: ClusterConfig) -> None:
     """Wait until a changed setting has reached every process."""
     wait_until(lambda: set(visitor.outcomes(config).values()) == {SERVED}, "every port to serve")
@@ -70,15 +78,12 @@ def test_every_port_refuses_another_machine_until_protected_mode_is_off(hosts: t
 
     # A connection pool keeps the connections that were refused.
     with stranger.connect(PORT) as to_node, stranger.connect(REDIS_PORT) as to_proxy:
-        for link in (to_node, to_proxy):
-            link.sendall(b"PING\r\n")
-            assert link.recv(1_024).startswith(b"-DENIED")
+        expect_denied(to_node, to_proxy)
         host.cli.succeed("config", "set", "protected-mode", "no")
         wait_until_served(stranger, config)
         to_node.sendall(b"PING\r\n")
         assert to_node.recv(1_024) == b"+PONG\r\n"
-        to_proxy.sendall(b"PING\r\n")
-        assert to_proxy.recv(1_024).startswith(b"-DENIED")
+        expect_denied(to_proxy)
         assert to_proxy.recv(1_024) == b""
 
 
@@ -152,8 +157,13 @@ def test_hosts_work_together_and_forward_no_stranger(
     second.cli.succeed("rebalance", "--yes")
     assert sum(bool(each.slots) and not each.plain_port for each in second.cluster_map.shards) == 2
     second.cli.succeed("backup", str(tmp_path / "backup"))
-    second.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=300)
+    # The proxy passes its connections to its successor, and the primaries move to the second host.
+    with stranger.connect(REDIS_PORT) as to_redis_port, stranger.connect(CACHE_PORT) as to_cache_port:
+        expect_denied(to_redis_port, to_cache_port)
+        second.cli.succeed("restart", "--rolling", "--all-hosts", timeout_s=300)
+        expect_denied(to_redis_port, to_cache_port)
     assert second.cli.succeed("cli", "get", "key").strip() == "value"
+    expect_only_passwords(stranger, second.cli.config)
     second.cli.wait_until_healthy()
 
 
