@@ -10,7 +10,7 @@ import anyio
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
-from pycluster.client.forks import preload_for_c_forks
+from pycluster.client.forks import defer_forks, preload_for_c_forks
 from pycluster.client.patterns.cache.background import (
     check_background_without_dependencies,
     check_immutable,
@@ -41,7 +41,6 @@ from pycluster.client.patterns.freshness.rows import DependencySource, Rows, lit
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.async_driver import AsyncDriver
-from pycluster.client.patterns.steps.deletion_queue import DELETIONS
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.keys import key_text
@@ -489,7 +488,10 @@ class AsyncCache:
 
     def _delete_later(self, full_key: str, error: Exception) -> None:
         """Queue a failed deletion whose error no caller receives."""
-        record_dropped(DELETIONS.add(self._driver.client, [full_key], delete_outdated), error)
+        with defer_forks():
+            from pycluster.client.patterns.steps.deletion_replay import queue_deletions
+
+        record_dropped(queue_deletions(self._driver.client, [full_key], delete_outdated), error)
         if self.near is not None:
             self.near.drop([full_key])
 

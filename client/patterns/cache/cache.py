@@ -9,7 +9,7 @@ from typing import Any, Concatenate, Self, Unpack, cast, overload
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
-from pycluster.client.forks import preload_for_c_forks
+from pycluster.client.forks import defer_forks, preload_for_c_forks
 from pycluster.client.patterns.cache.background import (
     check_background_without_dependencies,
     check_immutable,
@@ -40,7 +40,6 @@ from pycluster.client.patterns.freshness.rows import DependencySource, Rows, lit
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
-from pycluster.client.patterns.steps.deletion_queue import DELETIONS
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.keys import key_text
@@ -485,7 +484,10 @@ class Cache:
 
     def _delete_later(self, full_key: str, error: Exception) -> None:
         """Queue a failed deletion whose error no caller receives."""
-        record_dropped(DELETIONS.add(self._driver.client, [full_key], delete_outdated), error)
+        with defer_forks():
+            from pycluster.client.patterns.steps.deletion_replay import queue_deletions
+
+        record_dropped(queue_deletions(self._driver.client, [full_key], delete_outdated), error)
         if self.near is not None:
             self.near.drop([full_key])
 

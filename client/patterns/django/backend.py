@@ -14,6 +14,7 @@ from django.core.cache.backends.base import (
 )
 
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.django.arguments import to_seconds
@@ -35,7 +36,7 @@ from pycluster.client.patterns.django.suppressed_adds import (
     record_add,
     take_add,
 )
-from pycluster.client.patterns.steps.deletion_queue import DELETIONS, Delete, is_queued
+from pycluster.client.patterns.steps.deletion_queue import Delete, is_queued
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
@@ -378,8 +379,11 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
 def _queue(client: AnyCluster, keys: list[str], delete: Delete, *, is_write: bool = False) -> int:
     """Queue deletions, and return the number of those that the queue has rejected."""
+    with defer_forks():
+        from pycluster.client.patterns.steps.deletion_replay import queue_deletions
+
     try:
-        return DELETIONS.add(client, keys, delete, is_write=is_write)
+        return queue_deletions(client, keys, delete, is_write=is_write)
     finally:
         drop_copies(keys)
 

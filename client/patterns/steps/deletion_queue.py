@@ -17,7 +17,7 @@ import attrs
 from pycluster.client.address import Address
 from pycluster.client.connections.gevent_support import GreenThread, has_green_threads
 from pycluster.client.errors import AuthenticationError, ClosedError, ClusterError, DeadlineExceededError
-from pycluster.client.forks import after_fork, check_fork, defer_forks
+from pycluster.client.forks import after_fork, check_fork
 from pycluster.client.key_names import describe_key, describe_keys
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import canonical_key
@@ -41,6 +41,8 @@ _POLL_INTERVAL_MS: Final = 5
 
 type Delete = Callable[[list[str]], Steps[Any]]
 """Deletes the values of keys, but no locks. It must be idempotent."""
+type Replay = Callable[[AnyCluster, Callable[[bool], bool]], None]
+"""The function of a background thread."""
 type Target = tuple[object, ...]
 """Identifies the clients that use the same keyspace with the same permissions."""
 
@@ -104,15 +106,14 @@ class DeletionQueue:
         for thread in filter(None, threads.values()):
             thread.kill()  # a greenlet survives a fork
 
-    def add(self, client: AnyCluster, keys: Iterable[str], delete: Delete, *, is_write: bool = False) -> int:
+    def add(
+        self, client: AnyCluster, keys: Iterable[str], delete: Delete, replay: Replay, *, is_write: bool
+    ) -> int:
         """Queue the deletion of keys, and return the number of keys that could not be queued."""
-        with defer_forks():
-            from pycluster.client.patterns.steps.deletion_replay import replay_in_background
-
         target, names = target_of(client), [canonical_key(key) for key in keys]
         with self._lock:
             is_first = bool(names) and target not in self._threads
-            if is_first and not self._start_thread(target, replay_in_background, client):
+            if is_first and not self._start_thread(target, replay, client):
                 return len(names)
             rejected = sum(not self._add((target, name), delete, is_write) for name in names)
         if is_first:
@@ -133,9 +134,7 @@ class DeletionQueue:
         QUEUED[name] = QueuedDeletion(delete, is_write)
         return True
 
-    def _start_thread(
-        self, target: Target, replay: Callable[[AnyCluster, Callable[[bool], bool]], None], client: AnyCluster
-    ) -> bool:
+    def _start_thread(self, target: Target, replay: Replay, client: AnyCluster) -> bool:
         threads = self._threads
 
         def should_exit(is_idle: bool) -> bool:

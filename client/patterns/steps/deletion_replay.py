@@ -19,6 +19,7 @@ from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.deletion_queue import (
     DELETIONS,
     QUEUED,
+    Delete,
     Target,
     queued_by_shard,
     target_of,
@@ -35,6 +36,13 @@ INTERVAL_MS: Final = 200
 IDLE_PASSES_MAX: Final = 10
 """The thread exits after this many passes without work."""
 BATCH_SIZE: Final = 1_000
+
+
+def queue_deletions(
+    client: AnyCluster, keys: Iterable[str], delete: Delete, *, is_write: bool = False
+) -> int:
+    """Queue the deletion of keys, and return the number of keys that could not be queued."""
+    return DELETIONS.add(client, keys, delete, replay_in_background, is_write=is_write)
 
 
 def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]) -> None:
