@@ -13,6 +13,7 @@ import redis
 from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from proxy.load import Workload, running_workloads
 from proxy.messages import message_workloads
+from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
@@ -122,6 +123,8 @@ def test_subscriber_survives_a_switchover_while_its_bus_is_stalled(hosts: tuple[
     with (
         local.client(CACHE_PORT).pubsub() as subscriber,
         remote.client(PORT + 1, is_admin=True, socket_timeout=90) as replica,
+        # The supervisor would kill the bus, and a bus's crash disconnects subscribers.
+        suspended(local.cli.supervisor.pid),
     ):
         subscriber.subscribe("news")
         assert subscriber.get_message(timeout=90)["type"] == "subscribe"
