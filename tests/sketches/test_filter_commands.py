@@ -159,6 +159,33 @@ def test_loadchunk_restores_an_expanded_filter(wire: Wire, reserve: str) -> None
     assert wire.call(b"DUMP", b"copy") == wire.call(b"DUMP", b"k")
 
 
+@pytest.mark.parametrize(
+    ("reserve", "others"),
+    [
+        ("BF.RESERVE k 0.01 1000000", ["MADD {} a"]),
+        ("CF.RESERVE k 2000000", ["ADDNX {} a", "COUNT {} a", "DEL {} a", "COMPACT {}"]),
+    ],
+)
+def test_partly_loaded_filter_refuses_items_until_its_last_chunk(
+    wire: Wire, reserve: str, others: list[str]
+) -> None:
+    family = reserve[:2]
+    send(wire, reserve)
+    send(wire, f"{family}.ADD k a")
+    *chunks, last = _scandump(wire, family.encode(), b"k")
+    assert len(chunks) == 2
+    for chunk in chunks:
+        assert send(wire, f"{family}.LOADCHUNK copy", *chunk) == "+OK"
+    # Snapshots, full syncs and migrations use the same format as DUMP.
+    assert send(wire, "RESTORE restored 0", wire.call(b"DUMP", b"copy").text) == "+OK"
+    for key in ("copy", "restored"):
+        for command in ("EXISTS {} a", "MEXISTS {} a", "ADD {} a", "INSERT {} ITEMS a", *others):
+            assert send(wire, f"{family}.{command.format(key)}").startswith("-ERR the filter is only partly")
+        assert send(wire, f"{family}.LOADCHUNK {key}", *last) == "+OK"
+        assert send(wire, f"{family}.EXISTS {key} a") == ":1"
+        assert wire.call(b"DUMP", key.encode()) == wire.call(b"DUMP", b"k")
+
+
 def test_info_counts_loaded_filters_but_not_created_ones(node: Peer, wire: Wire) -> None:
     before = node.client.info("replication")["filters_loaded"]
     send(wire, "BF.ADD k a")
@@ -194,8 +221,9 @@ def test_filter_beyond_maxmemory_is_rejected_without_eviction(wire: Wire) -> Non
 @pytest.mark.usefixtures("_restore_memory_limit")
 def test_loaded_filter_keeps_an_expansion_beyond_the_limit_but_obeys_maxmemory(wire: Wire) -> None:
     send(wire, "BF.RESERVE small 0.01 1")
-    header = wire.call(b"BF.SCANDUMP", b"small", b"0").items[1].text
+    (_, header), data = _scandump(wire, b"BF", b"small")
     assert send(wire, "BF.LOADCHUNK k 1", header[:16] + (10**8).to_bytes(4, "little") + header[20:]) == "+OK"
+    assert send(wire, "BF.LOADCHUNK k", *data) == "+OK"
     assert send(wire, "BF.INFO k EXPANSION") == "[:100000000]"
     send(wire, "CONFIG SET maxmemory 50mb")
     assert send(wire, "BF.MADD k a b").startswith("[:1 -OOM the value needs ")

@@ -17,6 +17,10 @@ pub use layout::{Layout, Number};
 pub use loader::FilterLoader;
 pub use storage::Storage;
 
+/// The last bytes of a filter that awaits its last chunk, which overwrites them. As part of the data, the
+/// marker reaches files and replicas without a change of their formats.
+const INCOMPLETE_MARKER: [u8; 8] = *b"\xe9\x17partl\xd3";
+
 /// A filter with the layout `L`, whose sub-filters are stored in arrays of type `S`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter<L, S> {
@@ -103,6 +107,24 @@ impl<L: Layout, S: Storage> Filter<L, S> {
             self.arrays[index].write(offset, chunk);
         }
         fits
+    }
+
+    /// Marks a new filter as incomplete, until [`Self::write_chunk`] has written its last bytes. Does nothing
+    /// if the last array is shorter than the marker.
+    pub fn mark_incomplete(&mut self) {
+        if let Some(array) = self.arrays.last_mut()
+            && let Some(start) = array.length().checked_sub(INCOMPLETE_MARKER.len())
+        {
+            array.write(start, &INCOMPLETE_MARKER);
+        }
+    }
+
+    /// Returns whether the filter awaits its last chunk.
+    #[inline]
+    pub fn is_incomplete(&self) -> bool {
+        let Some(array) = self.arrays.last() else { return false };
+        let Some(start) = array.length().checked_sub(INCOMPLETE_MARKER.len()) else { return false };
+        (start..).zip(INCOMPLETE_MARKER).all(|(offset, byte)| array.byte(offset) == byte)
     }
 
     /// Converts a position in the concatenation of the arrays to an array's index and an offset in it.

@@ -18,7 +18,7 @@ const REWRITE_CHUNK_BYTES: usize = 64 << 10;
 pub const HEADER_ITERATOR: u64 = 1;
 
 pub(crate) static BLOOM_TYPE: ExtensionType = extension_type::<BloomLayout>("MBbloom--");
-pub static CUCKOO_TYPE: ExtensionType = extension_type::<CuckooLayout>("MBbloomCF");
+pub(crate) static CUCKOO_TYPE: ExtensionType = extension_type::<CuckooLayout>("MBbloomCF");
 
 /// How many filters this process has loaded from RDB data or from chunks. A client's penetration guard uses
 /// the count to detect that an older copy may have replaced its filter.

@@ -40,6 +40,7 @@ pub(super) fn loadchunk<L: Kind>(call: &mut Call<'_>) -> CommandResult {
     let (key, iterator, chunk) = (call.key(1), parse_iterator(call)?, call.args.get(3));
     if iterator == HEADER_ITERATOR {
         reserve(call, L::from_header(chunk).ok_or(BAD_HEADER)?)?;
+        call.keys.edit_extension(&key, L::value_type(), Stored::<L>::mark_incomplete)?;
         FILTERS_LOADED.fetch_add(1, Ordering::Relaxed);
         return Ok(());
     }

@@ -3,13 +3,12 @@
 use pycluster_protocol::{Category, CommandError, Flags};
 use pycluster_resp::Reply;
 use pycluster_sketch::filter::{CuckooLayout, Insertion, Layout};
-use pycluster_store::extension_types::filters::CUCKOO_TYPE;
 
 use super::chunks::{loadchunk, scandump};
 use super::insert::{add_many, add_one};
 use super::{
-    CAPACITY_MAX, EXPANSION_MAX, GROWS, Kind, NOT_FOUND, Stored, TOO_LARGE, command, exists, lookup, mexists,
-    option_value, parse_in_range, saturate,
+    CAPACITY_MAX, EXPANSION_MAX, GROWS, Kind, NOT_FOUND, Stored, TOO_LARGE, command, edit_complete, exists,
+    lookup, lookup_complete, mexists, option_value, parse_in_range, saturate,
 };
 use crate::Command;
 use crate::call::{Call, CommandResult};
@@ -127,7 +126,7 @@ fn report_one(reply: &mut Reply, insertion: Insertion) -> CommandResult {
 /// CF.COUNT key item
 fn count(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let filter = lookup::<CuckooLayout>(&mut call.keys, &key)?;
+    let filter = lookup_complete::<CuckooLayout>(&mut call.keys, &key)?;
     call.reply.integer(filter.map_or(0, |filter| filter.count(call.args.get(2)) as i64));
     Ok(())
 }
@@ -135,10 +134,8 @@ fn count(call: &mut Call<'_>) -> CommandResult {
 /// CF.DEL key item
 fn del(call: &mut Call<'_>) -> CommandResult {
     let (key, item) = (call.key(1), call.args.get(2));
-    let is_removed = call
-        .keys
-        .edit_extension(&key, &CUCKOO_TYPE, |filter: &mut Cuckoo| filter.remove(item))?
-        .ok_or(NOT_FOUND)?;
+    let is_removed =
+        edit_complete(&mut call.keys, &key, |filter: &mut Cuckoo| filter.remove(item))?.ok_or(NOT_FOUND)?;
     if is_removed {
         call.record_change_without_event(&key);
     }
@@ -149,7 +146,7 @@ fn del(call: &mut Call<'_>) -> CommandResult {
 /// CF.COMPACT key
 fn compact(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    call.keys.edit_extension(&key, &CUCKOO_TYPE, Cuckoo::compact)?.ok_or(NOT_FOUND)?;
+    edit_complete(&mut call.keys, &key, Cuckoo::compact)?.ok_or(NOT_FOUND)?;
     call.record_change_without_event(&key);
     call.reply.ok();
     Ok(())

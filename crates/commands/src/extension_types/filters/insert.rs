@@ -4,7 +4,7 @@ use pycluster_protocol::CommandError;
 use pycluster_resp::Reply;
 use pycluster_sketch::filter::Insertion;
 
-use super::{Kind, NOT_FOUND, Stored, check_size, create};
+use super::{Kind, NOT_FOUND, Stored, check_size, create, edit_complete};
 use crate::call::{Call, CommandResult};
 
 const EXPANSION_LIMIT: CommandError = CommandError::from_static("ERR Maximum expansions reached");
@@ -77,7 +77,7 @@ fn add_items<L: Kind>(
     let (mut next_item, mut approved_layout, mut is_changed) = (first_item, None, false);
     // The memory checks need the keyspace, so each creation or expansion interrupts the edit.
     let failure = loop {
-        let outcome = call.keys.edit_extension(&key, L::value_type(), |filter: &mut Stored<L>| {
+        let outcome = edit_complete(&mut call.keys, &key, |filter: &mut Stored<L>| {
             if let Some(layout) = approved_layout.take() {
                 filter.expand(layout);
             }

@@ -26,6 +26,9 @@ const WRITE_KEY: KeyFlags = KeyFlags::RW.union(KeyFlags::ACCESS).union(KeyFlags:
 
 const NOT_FOUND: CommandError = CommandError::from_static("ERR not found");
 const KEY_EXISTS: CommandError = CommandError::from_static("ERR item exists");
+const INCOMPLETE: CommandError = CommandError::from_static(
+    "ERR the filter is only partly loaded: send its remaining chunks with LOADCHUNK, or delete it",
+);
 const TOO_LARGE: CommandError = CommandError::from_static(
     "ERR could not create filter: it exceeds the size limit or the memory of the machine",
 );
@@ -60,7 +63,7 @@ const fn command<L: Kind>(
 /// BF.EXISTS and CF.EXISTS: key item
 fn exists<L: Kind>(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let filter = lookup::<L>(&mut call.keys, &key)?;
+    let filter = lookup_complete::<L>(&mut call.keys, &key)?;
     call.reply.boolean(filter.is_some_and(|filter| L::contains(filter, call.args.get(2))));
     Ok(())
 }
@@ -68,7 +71,7 @@ fn exists<L: Kind>(call: &mut Call<'_>) -> CommandResult {
 /// BF.MEXISTS and CF.MEXISTS: key item [item ...]
 fn mexists<L: Kind>(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
-    let filter = lookup::<L>(&mut call.keys, &key)?;
+    let filter = lookup_complete::<L>(&mut call.keys, &key)?;
     call.reply.array(call.args.len() - 2);
     for item in call.args.iter_from(2) {
         call.reply.boolean(filter.is_some_and(|filter| L::contains(filter, item)));
@@ -86,6 +89,34 @@ fn lookup<'k, L: Kind>(
         ExtensionRef::Object(filter) => filter,
         ExtensionRef::Packed(_) => unreachable!("filters are never packed"),
     }))
+}
+
+/// Looks up a filter for testing items, which fails if it is only partly loaded.
+#[inline]
+fn lookup_complete<'k, L: Kind>(
+    keys: &'k mut Keys<'_>,
+    key: &HashedKey<'_>,
+) -> Result<Option<&'k Stored<L>>, CommandError> {
+    match lookup::<L>(keys, key)? {
+        Some(filter) if filter.is_incomplete() => Err(INCOMPLETE),
+        found => Ok(found),
+    }
+}
+
+/// Applies `edit` to the filter at `key`, if there is one. Fails if it is only partly loaded, because a later
+/// chunk would overwrite the change.
+#[inline]
+fn edit_complete<L: Kind, T>(
+    keys: &mut Keys<'_>,
+    key: &HashedKey<'_>,
+    edit: impl FnOnce(&mut Stored<L>) -> T,
+) -> Result<Option<T>, CommandError> {
+    // Another server, or an earlier release, may have accepted the change.
+    let is_replaying = keys.is_replaying();
+    let checked = |filter: &mut Stored<L>| {
+        if filter.is_incomplete() && !is_replaying { Err(INCOMPLETE) } else { Ok(edit(filter)) }
+    };
+    keys.edit_extension(key, L::value_type(), checked)?.transpose()
 }
 
 /// Creates a filter at the command's key, which must not exist, and replies OK.
