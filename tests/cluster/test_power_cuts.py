@@ -102,6 +102,21 @@ def test_migration_waits_for_the_fsync_of_the_target(command_line: CommandLine) 
     assert target.info("persistence")["rdb_saves"] == 0
 
 
+def test_migrate_waits_for_the_fsync_of_the_target(command_line: CommandLine) -> None:
+    port = start(command_line, 2, 0)
+    source, target, slot = node(port), node(port + 1), key_slot(b"b")
+    source.mset(DATA)
+    target.execute_command("CLUSTER", "SETSLOT", slot, "IMPORTING", source.execute_command("CLUSTER", "MYID"))
+    source.execute_command("CLUSTER", "SETSLOT", slot, "MIGRATING", target.execute_command("CLUSTER", "MYID"))
+    # Now only the migration can make this write durable.
+    target.config_set("appendfsync", "no")
+    target.set("a", "v")
+    assert target.pipeline().waitaof(1, 0, 0).execute() == [[0, 0]]
+    source.migrate("127.0.0.1", port + 1, [*DATA], 0, 30_000)
+    assert target.pipeline().waitaof(1, 0, 0).execute() == [[1, 0]]
+    assert (source.dbsize(), target.dbsize()) == (0, KEYS + 1)
+
+
 def start(command_line: CommandLine, nodes: int, replicas: int, *args: str) -> int:
     """Start a cluster, and return its first port."""
     port = find_free_port_range(nodes + 4)

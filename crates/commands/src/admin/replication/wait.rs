@@ -45,6 +45,10 @@ pub(super) fn waitaof(call: &mut Call<'_>) -> CommandResult {
     }
     let wait = ReplicaWait::new(call.session, num_replicas, Some(local > 0), deadline_us);
     let server = &mut *call.server;
+    // Each MIGRATE of a key-by-key migration ends with WAITAOF, and must not take a second.
+    if local > 0 && server.ownership.topology.has_open_slots() {
+        server.persistence.aof.request_fsync(&server.stream.log);
+    }
     let synced = server.persistence.aof.loadable_offset();
     server.replication.wait_for_replicas(&server.clients, call.session, call.reply, wait, synced);
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pycluster_config::EventClass;
+use pycluster_config::{EventClass, FsyncPolicy};
 use pycluster_protocol::{
     BeginSearch, Category, CommandError, FindKeys, Flags, Group, InvalidKeysError, KeyFlags, KeySpec,
 };
@@ -110,6 +110,12 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
     for key in &keys {
         push_restore(call, &mut request, key, options.replace);
     }
+    let (server, is_move) = (&*call.server, !options.copy);
+    let is_durable = server.persistence.aof.is_enabled() && server.config.aof.fsync != FsyncPolicy::No;
+    let awaits_fsync = is_move && is_durable && server.identity.cluster;
+    if awaits_fsync {
+        push_command(&mut request, &[b"WAITAOF", b"1", b"0", b"0"]);
+    }
     let timeout_ms = u64::try_from(timeout_ms).ok().filter(|timeout_ms| *timeout_ms > 0);
     let transfer = Transfer {
         host: String::from_utf8_lossy(call.args.get(1)).into_owned(),
@@ -119,6 +125,7 @@ fn migrate(call: &mut Call<'_>) -> CommandResult {
         request,
         preamble_count: 1 + usize::from(!options.credentials.is_empty()),
         key_count: keys.len(),
+        awaits_fsync,
         security: call.server.link_tls_config(),
     };
     let db = call.keys.db;

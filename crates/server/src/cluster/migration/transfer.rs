@@ -11,6 +11,11 @@ use rustls::{ClientConnection, StreamOwned};
 
 /// Maximum length of a reply line. No valid reply to these commands is longer.
 const LINE_BYTES_MAX: u64 = 64 << 10;
+/// The time that a transfer with WAITAOF adds to its read timeout. Redis fsyncs only once a second.
+const FSYNC_DELAY: Duration = Duration::from_secs(2);
+/// The errors with which a target reports that it has no AOF, or no WAITAOF.
+const NO_AOF_ERRORS: [&str; 2] = ["ERR WAITAOF cannot be used when numlocal is set", "ERR unknown command"];
+const READ_ERROR: &str = "IOERR error or timeout reading to target instance";
 
 /// The target address and the commands to send.
 #[derive(Debug)]
@@ -23,6 +28,8 @@ pub struct Transfer {
     pub request: Vec<u8>,
     pub preamble_count: usize,
     pub key_count: usize,
+    /// Whether `request` ends with WAITAOF. The keys then count as stored only once the target has fsynced them.
+    pub awaits_fsync: bool,
     pub security: LinkTlsConfig,
 }
 
@@ -40,20 +47,22 @@ impl Transfer {
     pub fn run(self) -> Outcome {
         let mut outcome = Outcome::default();
         if let Err(error) = self.exchange(&mut outcome) {
-            outcome.error.get_or_insert(error.to_owned());
+            outcome.error.get_or_insert(error);
+            if self.awaits_fsync {
+                outcome.stored.clear();
+            }
         }
         outcome
     }
 
-    fn exchange(&self, outcome: &mut Outcome) -> Result<(), &'static str> {
+    fn exchange(&self, outcome: &mut Outcome) -> Result<(), String> {
         let addresses = (self.host.as_str(), self.port).to_socket_addrs();
         let address = addresses.ok().and_then(|mut addresses| addresses.next());
         let address = address.ok_or("IOERR error or timeout connecting to the client")?;
         let stream = self.send(address).map_err(|_| "IOERR error or timeout writing to target instance")?;
         let mut replies = BufReader::new(stream);
         for index in 0..self.preamble_count + self.key_count {
-            let (kind, text) =
-                read_line(&mut replies).map_err(|_| "IOERR error or timeout reading to target instance")?;
+            let (kind, text) = read_line(&mut replies).map_err(|_| READ_ERROR)?;
             let accepted = kind == b'+';
             if !accepted {
                 outcome
@@ -68,13 +77,14 @@ impl Transfer {
                 return Ok(());
             }
         }
-        Ok(())
+        if self.awaits_fsync { read_fsync_reply(&mut replies) } else { Ok(()) }
     }
 
     fn send(&self, address: SocketAddr) -> io::Result<Box<dyn Read>> {
         let mut stream = TcpStream::connect_timeout(&address, self.timeout)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(self.timeout))?;
+        let fsync_delay = if self.awaits_fsync { FSYNC_DELAY } else { Duration::ZERO };
+        stream.set_read_timeout(Some(self.timeout + fsync_delay))?;
         stream.set_write_timeout(Some(self.timeout))?;
         if let Some(config) = self.security.connector_for(&stream) {
             let name = ServerName::from(address.ip());
@@ -87,6 +97,17 @@ impl Transfer {
         stream.write_all(&self.request)?;
         Ok(Box::new(stream))
     }
+}
+
+/// Reads the reply to WAITAOF. Fails unless the target has fsynced its AOF, or has none.
+fn read_fsync_reply(replies: &mut impl BufRead) -> Result<(), String> {
+    let (kind, text) = read_line(replies).map_err(|_| READ_ERROR)?;
+    let is_saved = match kind {
+        b'*' => read_line(replies).map_err(|_| READ_ERROR)?.1 == "1",
+        _ if NO_AOF_ERRORS.iter().any(|error| text.starts_with(error)) => true,
+        _ => return Err(format!("ERR Target instance replied with error: {text}")),
+    };
+    if is_saved { Ok(()) } else { Err("IOERR the target instance has not saved the keys".to_owned()) }
 }
 
 /// Reads a one-line reply, and returns its type byte and its text.
@@ -106,6 +127,10 @@ mod tests {
 
     /// Transfers two keys to a mock server that sends `replies`: one for the preamble and one per key.
     fn transfer_to_mock(replies: &'static [u8]) -> Outcome {
+        run_against_mock(replies, false)
+    }
+
+    fn run_against_mock(replies: &'static [u8], awaits_fsync: bool) -> Outcome {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let server = thread::spawn(move || {
@@ -120,11 +145,27 @@ mod tests {
             request: b"request".to_vec(),
             preamble_count: 1,
             key_count: 2,
+            awaits_fsync,
             security: LinkTlsConfig::default(),
         };
         let outcome = transfer.run();
         server.join().unwrap();
         outcome
+    }
+
+    #[test]
+    fn keys_count_as_stored_only_if_the_target_has_fsynced_them_or_has_no_aof() {
+        let cases: [(&[u8], bool); 5] = [
+            (b"+OK\r\n+OK\r\n+OK\r\n*2\r\n:1\r\n:0\r\n", true),
+            (b"+OK\r\n+OK\r\n+OK\r\n-ERR WAITAOF cannot be used when numlocal is set but\r\n", true),
+            (b"+OK\r\n+OK\r\n+OK\r\n*2\r\n:0\r\n:0\r\n", false),
+            (b"+OK\r\n+OK\r\n+OK\r\n-UNBLOCKED force unblock\r\n", false),
+            (b"+OK\r\n+OK\r\n+OK\r\n", false),
+        ];
+        for (replies, is_stored) in cases {
+            let Outcome { stored, error } = run_against_mock(replies, true);
+            assert_eq!((stored.contains(&true), error.is_none()), (is_stored, is_stored), "{error:?}");
+        }
     }
 
     #[test]

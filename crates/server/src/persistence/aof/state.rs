@@ -233,7 +233,7 @@ impl Aof {
     }
 
     /// Starts an fsync of the whole stream, whatever `appendfsync` is. Does not wait for it.
-    pub(crate) fn request_fsync(&mut self, log: &Log) {
+    pub fn request_fsync(&mut self, log: &Log) {
         self.flush_to_writer(log);
         let requested = std::mem::replace(&mut self.fsync_requested_offset, self.submitted_offset);
         if self.is_enabled() && requested != self.submitted_offset {
