@@ -17,10 +17,12 @@ class Peer:
     Attributes:
         is_local: Whether it runs on this machine.
         is_outsider: Whether it needs a real password in protected mode.
+        has_certificate: Whether it has presented a TLS client certificate.
     """
 
     is_local: bool
     is_outsider: bool
+    has_certificate: bool = False
 
 
 def identify(
@@ -31,6 +33,6 @@ def identify(
     is_local = local[0] == peer[0] or is_loopback(peer[0])
     # HTTP does not log a client in by its certificate, which may name a restricted or deleted user.
     if has_certificate and settings.get("tls-auth-clients-user", "off").lower() == "off":
-        return Peer(is_local=is_local, is_outsider=False)
+        return Peer(is_local=is_local, is_outsider=False, has_certificate=True)
     is_trusted = is_local and (not restricts_system_users(settings) or is_tcp_peer_owner(local, peer))
-    return Peer(is_local=is_local, is_outsider=not is_trusted)
+    return Peer(is_local=is_local, is_outsider=not is_trusted, has_certificate=has_certificate)

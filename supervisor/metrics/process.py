@@ -37,6 +37,7 @@ from pycluster.supervisor.metrics.console.monitor import ClusterMonitor
 from pycluster.supervisor.metrics.console.site import ConsoleSite
 from pycluster.supervisor.metrics.exposition import CONTENT_TYPE, MetricsPage
 from pycluster.supervisor.metrics.follower_samples import add_follower_metrics, collect_databases
+from pycluster.supervisor.metrics.host_header import is_allowed_host_header, own_hostnames
 from pycluster.supervisor.metrics.http_server import Request, Response
 from pycluster.supervisor.metrics.listener import HttpListener
 from pycluster.supervisor.metrics.node_samples import add_node_metrics
@@ -56,6 +57,10 @@ GARBAGE_INTERVAL_S = 15.0
 CACHE_TTL_MS = 100
 """The rendered page is cached for this long."""
 UP = ("redis_up", "Whether the node is responding")
+UNKNOWN_HOST_TEXT = (
+    b"unknown Host header: use an IP address, the machine's name or localhost, set a password "
+    b"(--requirepass), or pass --protected-mode no\n"
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -150,12 +155,16 @@ class MetricsHandler:
 
     async def respond(self, request: Request) -> Response:
         """Handle one request."""
+        may_be_rebound = self._may_be_rebound(request)
         if request.path == "/ready":
-            return await self._respond_ready(is_local=request.peer.is_local)
+            return await self._respond_ready(is_local=request.peer.is_local and not may_be_rebound)
         if request.path not in ("/", "/metrics"):
             return Response(status=HTTPStatus.NOT_FOUND, body=b"not found: use /metrics or /ready\n")
         authorization = request.headers.get("authorization", "")
-        match result := await self.auth.authorize(authorization, request.peer):
+        peer = attrs.evolve(request.peer, is_outsider=True) if may_be_rebound else request.peer
+        match result := await self.auth.authorize(authorization, peer):
+            case AuthResult.PROTECTED if not request.peer.is_outsider:
+                return Response(body=UNKNOWN_HOST_TEXT, status=HTTPStatus.MISDIRECTED_REQUEST)
             case AuthResult.DENIED | AuthResult.PROTECTED:
                 return result.refusal()
             case AuthResult.UNKNOWN:
@@ -168,6 +177,16 @@ class MetricsHandler:
         """Close the connections to the nodes."""
         await self._collector.aclose()
         await self.auth.aclose()
+
+    def _may_be_rebound(self, request: Request) -> bool:
+        """Whether a request may come from another site's page in a browser, and so counts as remote.
+
+        Prometheus may use any name for a host, so such a request is not refused outright, as at the console.
+        """
+        host = request.headers.get("host")
+        if host is None or request.peer.has_certificate:
+            return False
+        return not is_allowed_host_header(host, own_hostnames(self.config()))
 
     async def _respond_ready(self, *, is_local: bool) -> Response:
         """Serve `/ready`. It needs no authentication, but only local clients get the reason for a failure."""

@@ -49,10 +49,13 @@ def cli(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
         yield cli
 
 
-def get(cli: CommandLine, path: str = "/metrics", login: str = "") -> tuple[int, str]:
+def get(
+    cli: CommandLine, path: str = "/metrics", login: str = "", host: str = "localhost"
+) -> tuple[int, str]:
     connection = http.client.HTTPConnection("127.0.0.1", cli.config.metrics_port, timeout=20)
     encoded = base64.b64encode(login.encode()).decode()
-    connection.request("GET", path, headers={"Authorization": f"Basic {encoded}"} if login else {})
+    authorization = {"Authorization": f"Basic {encoded}"} if login else {}
+    connection.request("GET", path, headers={"Host": host, **authorization})
     response = connection.getresponse()
     return response.status, response.read().decode()
 
@@ -67,6 +70,18 @@ def samples(text: str) -> dict[str, dict[tuple[tuple[str, str], ...], float]]:
             assert labels not in series, f"{each.name} {labels} is duplicated"
             series[labels] = each.value
     return found
+
+
+def test_unknown_host_name_needs_a_real_password_in_protected_mode(cli: CommandLine) -> None:
+    name = "rebound.example:9121"
+    assert [get(cli, login=login, host=name)[0] for login in ("", "default:any")] == [421, 421]
+    wait_until(lambda: get(cli, "/ready", host=name)[0] == 200, "the host's readiness")
+    cli.succeed("acl", "set", "prometheus", "on", ">secret", "+info")
+    assert get(cli, login="prometheus:secret", host=name)[0] == 200
+    cli.succeed("acl", "delete", "prometheus")
+    cli.succeed("config", "set", "protected-mode", "no")
+    assert get(cli, host=name)[0] == 200
+    cli.succeed("config", "unset", "protected-mode")
 
 
 def test_redis_exporter_series_are_exported(cli: CommandLine) -> None:

@@ -2,11 +2,9 @@
 
 import base64
 import hashlib
-import ipaddress
 import json
 import re
-import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from http import HTTPStatus
 from importlib import resources
 
@@ -17,6 +15,7 @@ from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.metrics.basic_auth import AuthResult, BasicAuth
 from pycluster.supervisor.metrics.console.monitor import ClusterMonitor
 from pycluster.supervisor.metrics.credentials import Credentials
+from pycluster.supervisor.metrics.host_header import is_allowed_host_header, own_hostnames
 from pycluster.supervisor.metrics.http_server import Request, Response
 
 
@@ -49,10 +48,8 @@ class ConsoleSite:
         return attrs.evolve(response, headers={**self._headers, **response.headers})
 
     async def _route(self, request: Request) -> Response:
-        if not is_allowed_host_header(request.headers.get("host", ""), self._allowed_hostnames()):
-            # Prevent DNS rebinding, where another site points its name at this address to read the page
-            # through its visitors' browsers. Requests with credentials are not exempt, because a user without
-            # a password accepts any password.
+        if not is_allowed_host_header(request.headers.get("host", ""), own_hostnames(self._config())):
+            # Requests with credentials are not exempt, because a user without a password accepts any.
             text = b"unknown Host header: open the console by IP address, host name or localhost\n"
             return Response(body=text, status=HTTPStatus.MISDIRECTED_REQUEST)
         if request.path not in ("/", "/data", "/usage"):
@@ -79,10 +76,6 @@ class ConsoleSite:
             body=json.dumps(data, separators=(",", ":")).encode(), content_type="application/json"
         )
 
-    def _allowed_hostnames(self) -> list[str]:
-        config = self._config()
-        return [socket.gethostname(), config.public_host, config.console_bind, *config.certificate_names]
-
     async def _usage_response(self, credentials: Credentials) -> Response:
         try:
             ports = await self._monitor.query_usage(credentials)
@@ -100,18 +93,6 @@ def content_security_policy(page: str) -> str:
     allowed = {"default-src": "'none'", **sources, "connect-src": "'self'", "img-src": "data:"}
     denied = dict.fromkeys(("base-uri", "form-action", "frame-ancestors"), "'none'")
     return "; ".join(f"{name} {value}" for name, value in {**allowed, **denied}.items())
-
-
-def is_allowed_host_header(host: str, own_names: Iterable[str] = ()) -> bool:
-    """True if a `Host` header is an IP address, `localhost` or one of `own_names`."""
-    name = host if host.endswith("]") else re.sub(r":\d*$", "", host)
-    if name and name.lower() in ("localhost", *map(str.lower, own_names)):
-        return True
-    try:
-        ipaddress.ip_address(name.strip("[]"))
-    except ValueError:
-        return False
-    return True
 
 
 def _csp_hash(text: str) -> str:

@@ -21,8 +21,9 @@ from pycluster.supervisor.metrics.console.lists import (
     top_keys,
 )
 from pycluster.supervisor.metrics.console.monitor import event_fields
-from pycluster.supervisor.metrics.console.site import content_security_policy, is_allowed_host_header
+from pycluster.supervisor.metrics.console.site import content_security_policy
 from pycluster.supervisor.metrics.console.timeline import POINTS_MAX, Point, Timeline, point_between
+from pycluster.supervisor.metrics.host_header import is_allowed_host_header
 from pycluster.supervisor.metrics.stats.overview import NodeRow
 from pycluster.supervisor.metrics.stats.rates import Rates
 from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
