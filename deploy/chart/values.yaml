@@ -205,6 +205,9 @@ podDisruptionBudget:
 # `helm upgrade` fails if it would stop a ready pod while another pod is down. Set to true to upgrade anyway and risk an outage.
 allowUpgradeWithUnreadyPods: false
 
+# `helm template` and Argo CD cannot read existing Secrets, so they fail instead of generating one. Set to true for output that you apply at most once.
+allowNewSecrets: false
+
 # Confirms that the replicas of a release before 0.8.0 have had a full sync before the upgrade (docs/guides/upgrade-notes.md).
 replicasResynced: false
 

@@ -155,6 +155,19 @@ def test_alert_rules_and_versions_match_the_project(everything: Objects) -> None
     assert (chart["version"], chart["appVersion"]) == (version, version)
 
 
+@pytest.mark.parametrize(
+    ("given", "missing"),
+    [
+        ("hosts.existingSecret=own", "auth.usersExistingSecret"),
+        ("auth.aclUsers.default.password=own", "hosts.existingSecret"),
+    ],
+)
+def test_render_without_kubernetes_generates_no_secret(given: str, missing: str) -> None:
+    values = f"allowNewSecrets=false,{given}"
+    assert f"{missing}: this render cannot read" in render_error("--set", values)
+    assert render("--set", f"{values},{missing}=own") == render("--set", f"{values},{missing}=own")
+
+
 def test_users_get_the_given_password_or_a_random_one() -> None:
     users = "auth.aclUsers.default.password=a b/c,auth.aclUsers.reader.permissions=+@read ~*"
     secret = render("--set", users)["Secret", "pycluster"]["stringData"]

@@ -13,6 +13,7 @@ ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "chart"
 INSTALLED = ROOT / "build" / "helm" / "bin" / "helm"
 """The path at which `scripts/lib/conda_forge.sh` installs helm."""
+FIRST_RENDER = ("--set", "allowNewSecrets=true")
 
 type Objects = Mapping[tuple[str, str], Any]
 """Kubernetes objects by kind and name."""
@@ -28,7 +29,7 @@ def helm(*args: str) -> subprocess.CompletedProcess[str]:
 
 def render(*args: str, release: str = "pycluster") -> Objects:
     """Render a release with these helm options, such as `--set replicas=1`, and return its objects."""
-    result = helm("template", release, str(CHART), *args)
+    result = helm("template", release, str(CHART), *FIRST_RENDER, *args)
     assert result.returncode == 0, result.stderr
     return {
         (each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(result.stdout) if each
@@ -37,7 +38,7 @@ def render(*args: str, release: str = "pycluster") -> Objects:
 
 def render_error(*args: str) -> str:
     """Assert that helm rejects these options, and return its error output."""
-    result = helm("template", "pycluster", str(CHART), *args)
+    result = helm("template", "pycluster", str(CHART), *FIRST_RENDER, *args)
     assert result.returncode != 0, "helm accepted the options"
     return result.stderr
 

@@ -29,6 +29,11 @@ def existing(objects: Sequence[dict[str, Any]], folder: Path) -> Iterator[tuple[
         "/version": {"gitVersion": "v1.33.0", "major": "1", "minor": "33"},
         "/api": {"versions": ["v1"]},
         "/apis": {"groups": GROUPS},
+        "/api/v1/namespaces/default/secrets": {
+            "apiVersion": "v1",
+            "kind": "SecretList",
+            "items": [each for each in objects if each["kind"] == "Secret"],
+        },
     }
     for prefix, kinds in KINDS.items():
         resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in kinds]

@@ -99,6 +99,18 @@ memcached: {{ .Values.memcachedPort.port }}
 {{ include "pycluster.scheme" (first .) }}://{{ include "pycluster.address" (first .) }}:{{ last . }}{{ $options }}
 {{- end -}}
 
+{{/* Takes a list of the root context, a length and the value that names an existing Secret, and returns a random secret.
+Fails without access to Kubernetes, because the result could replace a secret that is in use. With access, even an empty list has fields. */}}
+{{- define "pycluster.newSecret" -}}
+{{- $root := first . -}}
+{{- if not $root.Values.allowNewSecrets -}}
+  {{- if not (lookup "v1" "Secret" $root.Release.Namespace "") -}}
+    {{- fail (printf "%s: this render cannot read the release's Secrets, so it would replace them with random ones: create a Secret and set this value; for a first installation or a preview, pass --dry-run=server or set allowNewSecrets=true" (last .)) -}}
+  {{- end -}}
+{{- end -}}
+{{ randAlphaNum (index . 1) }}
+{{- end -}}
+
 {{/* The data of the password Secret, as YAML. An existing random password is read back from Kubernetes, so it survives
 upgrades. The result is cached for the render, because the pods' checksum annotation must match it. */}}
 {{- define "pycluster.passwords" -}}
@@ -107,7 +119,10 @@ upgrades. The result is cached for the render, because the pods' checksum annota
   {{- $passwords := dict "username" "default" -}}
   {{- range $name, $user := .Values.auth.aclUsers -}}
     {{- $key := $user.passwordKey | default $name -}}
-    {{- $password := $user.password | default (get $found $key | b64dec) | default (randAlphaNum 32) -}}
+    {{- $password := $user.password | default (get $found $key | b64dec) -}}
+    {{- if not $password -}}
+      {{- $password = include "pycluster.newSecret" (list $ 32 "auth.usersExistingSecret") -}}
+    {{- end -}}
     {{- $_ := set $passwords $key $password -}}
     {{- /* Always present, because Kubernetes keeps a key that is removed from stringData. */ -}}
     {{- $_ := set $passwords (printf "%s.additional" $key) ($user.additionalPassword | default "") -}}

@@ -25,7 +25,7 @@ metadata:
 # Pods with different secrets could not authenticate to each other.
 immutable: true
 data:
-  secret: {{ get $found "secret" | default (randAlphaNum 64 | b64enc) }}
+  secret: {{ with get $found "secret" }}{{ . }}{{ else }}{{ include "pycluster.newSecret" (list $ 64 "hosts.existingSecret") | b64enc }}{{ end }}
 {{- end }}
 {{- with include "pycluster.secretFiles" . }}
 ---
