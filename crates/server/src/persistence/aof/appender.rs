@@ -6,13 +6,17 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 
 use super::messages::Chunk;
+use super::volume::available_bytes;
 use crate::persistence::disk::LatencyGauge;
 
 /// Up to this total size, coalescing chunks is cheaper than one system call per chunk.
 const COALESCE_BYTES_MAX: usize = 64 << 10;
+/// If the file system cannot allocate ahead, this much free space substitutes for an allocation. It covers the
+/// headroom of the other nodes on the volume too.
+const AMPLE_FREE_BYTES: u64 = 256 << 20;
 
 /// The file operations that appending needs. Tests substitute a fake disk.
 pub(super) trait AppendTarget: Send + Sync {
@@ -24,6 +28,8 @@ pub(super) trait AppendTarget: Send + Sync {
     fn truncate(&self, length: u64) -> io::Result<()>;
     /// Allocates disk space for `length` bytes at `offset`, without changing the file's length.
     fn allocate(&self, offset: u64, length: u64) -> io::Result<()>;
+    /// Returns the free space of the file's volume.
+    fn free_bytes(&self) -> io::Result<u64>;
 }
 
 impl AppendTarget for File {
@@ -41,6 +47,10 @@ impl AppendTarget for File {
 
     fn allocate(&self, offset: u64, length: u64) -> io::Result<()> {
         Ok(fallocate(self, FallocateFlags::KEEP_SIZE, offset, length)?)
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(available_bytes(&fstatvfs(self)?))
     }
 }
 
@@ -162,7 +172,9 @@ impl Appender {
             {
                 return Err(error);
             }
-            // Not every file system can allocate ahead. A write reports any other error.
+            // Not every file system can allocate ahead. Without headroom, replies wait for the write, which also
+            // reports any other error.
+            Err(_) if !self.file.free_bytes().is_ok_and(|bytes| bytes >= AMPLE_FREE_BYTES) => {}
             _ => self.allocated_end = length + 2 * headroom_bytes,
         }
         Ok(())
@@ -272,6 +284,7 @@ pub(super) mod tests {
         pub capacity: Option<usize>,
         pub(crate) sync_fails: bool,
         pub(crate) truncate_fails: bool,
+        pub(crate) lacks_allocation: bool,
         pub writes: usize,
         pub syncs: usize,
     }
@@ -319,8 +332,28 @@ pub(super) mod tests {
         }
 
         fn allocate(&self, offset: u64, length: u64) -> io::Result<()> {
+            if self.state().lacks_allocation {
+                return Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP));
+            }
             let fits = self.state().capacity.is_none_or(|capacity| offset + length <= capacity as u64);
             if fits { Ok(()) } else { Err(io::Error::from_raw_os_error(libc::ENOSPC)) }
+        }
+
+        fn free_bytes(&self) -> io::Result<u64> {
+            let disk = self.state();
+            Ok(disk.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(disk.bytes.len()) as u64))
+        }
+    }
+
+    #[test]
+    fn file_system_without_allocation_has_headroom_only_while_free_space_is_ample() {
+        for (capacity, headroom_bytes) in [(AMPLE_FREE_BYTES, 200), (AMPLE_FREE_BYTES - 1, 0)] {
+            let disk = FakeDisk::default();
+            disk.state().lacks_allocation = true;
+            disk.state().capacity = Some(capacity as usize);
+            let mut tail = Appender::new(Arc::new(disk), 0, 0);
+            tail.keep_headroom(100).unwrap();
+            assert_eq!(tail.headroom_bytes(), headroom_bytes);
         }
     }
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use rustix::fs::{FallocateFlags, FlockOperation, Mode, OFlags, fallocate, flock, open, statvfs};
+use rustix::fs::{FallocateFlags, FlockOperation, Mode, OFlags, StatVfs, fallocate, flock, open, statvfs};
 use rustix::io::Errno;
 
 use super::footprint::SMALL_LOG_BYTES;
@@ -69,9 +69,12 @@ impl Volume {
 }
 
 fn free_bytes(directory: &Path) -> io::Result<u64> {
-    let volume = statvfs(directory)?;
+    Ok(available_bytes(&statvfs(directory)?))
+}
+
+pub(super) fn available_bytes(volume: &StatVfs) -> u64 {
     // A file system without a size limit may report no blocks.
-    Ok(if volume.f_blocks == 0 { u64::MAX } else { volume.f_bavail.saturating_mul(volume.f_frsize) })
+    if volume.f_blocks == 0 { u64::MAX } else { volume.f_bavail.saturating_mul(volume.f_frsize) }
 }
 
 fn allocate(directory: &Path, bytes: u64) -> Result<(File, u64), Errno> {
