@@ -143,12 +143,18 @@ class CircuitBreaker:
 
         That is ruled out once its failures have spanned the client's timeout.
         """
-        shard = self._router.slots.shards[key_slot(encode(key))]
-        if shard is None or all(replica.host == shard.primary.host for replica in shard.replicas):
+        slots, options = self._router.slots, self._router.options
+        if (shard := slots.shards[key_slot(encode(key))]) is None:
+            return not (slots.loaded or self.is_open)
+        # A port of pycluster's proxy hides its replicas. Only the query for tokens identifies pycluster.
+        may_be_port = not slots.sharded and (
+            options.tokens.has_consistency_modes or not options.idempotency_tokens
+        )
+        if not may_be_port and all(replica.host == shard.primary.host for replica in shard.replicas):
             return False
         outages = (node for node in (None, shard.primary) if node in self._next_probe_ms)
         spans = (self._failure_spans.get(node, (0, 0)) for node in outages)
-        return all(last_ms - first_ms < self._router.options.timeout_ms for first_ms, last_ms in spans)
+        return all(last_ms - first_ms < options.timeout_ms for first_ms, last_ms in spans)
 
     def trip(self, key: Argument, slot: int | None = None, *, is_partial: bool = False) -> bool:
         """Record an outage of ``slot``, or else of the key's slot. Returns True if it was not yet known.

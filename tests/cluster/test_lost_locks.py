@@ -1,6 +1,7 @@
 """After a recovery that may have lost writes, a shard delays locks and sets old journal entries aside."""
 
 import shutil
+import time
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 from support.command_line import CommandLine
 
 from pycluster.client import Cluster
+from pycluster.client.commands.scripts import LOCK_DELAY_MS_MIN
 from pycluster.client.patterns import Cache, Change, Lock, LockTimeoutError, WriteBehind
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -34,8 +36,22 @@ def test_emptied_shard_grants_no_lock_until_its_ttl_has_passed() -> None:
         assert is_granted(cluster, "report") == [False, False]
         with pytest.raises(LockTimeoutError, match="its shard may have lost writes"):
             Lock(client, "report", ttl=TTL_S, wait=0).acquire()
-        assert Lock(client, "brief", ttl=0.2, wait=10).acquire().token
+        # The lost holder may have had a longer TTL.
+        assert not client.lock("unlimited").acquire(blocking=False)
+        with pytest.raises(LockTimeoutError, match="its shard may have lost writes"):
+            Lock(client, "brief", ttl=0.001, wait=0).acquire()
         assert Cache(client).cached(ttl=TTL_S, key="page")(lambda: "loaded")() == "loaded"
+
+
+@pytest.mark.extended
+def test_brief_and_unlimited_locks_are_granted_after_the_minimum_delay() -> None:
+    with LocalCluster(nodes=1, replicas=0) as cluster, Cluster.from_url(cluster.url) as client:
+        killed_s = time.monotonic()
+        cluster.kill(0)
+        cluster.wait_serving()
+        assert Lock(client, "brief", ttl=0.2, wait=60).acquire().token
+        assert time.monotonic() - killed_s >= LOCK_DELAY_MS_MIN / 1_000
+        assert client.lock("unlimited").acquire(blocking=False)
 
 
 @pytest.mark.extended

@@ -14,6 +14,8 @@ from support.processes import suspended
 from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
+from pycluster.client import Cluster
+from pycluster.client.patterns import Lock
 from pycluster.cluster.map.cluster_map import ShardRecord
 from pycluster.cluster.shard_mode import Consistency
 
@@ -78,6 +80,18 @@ def test_partition_loses_no_answered_job(lan: Lan, pair: tuple[Host, Host]) -> N
             with survivor.client(REDIS_PORT) as consumer:
                 assert (answered, consumer.lrange("jobs", 0, -1)) == ([], [b"-1"])
                 assert consumer.rpush("jobs", "without a replica") == 2
+
+
+@pytest.mark.extended("test_redis_port_may_await_a_replica_that_it_hides")
+def test_lock_that_may_be_skipped_in_an_outage_waits_for_a_lost_replica(pair: tuple[Host, Host]) -> None:
+    first, second = pair
+    with (
+        first.setup.client_machine.in_namespace(),
+        Cluster(first.machine.address, REDIS_PORT, timeout_s=60, **first.cluster_options) as client,
+        second.frozen(),
+        Lock(client, "report", ttl=60, outage="allow") as held,
+    ):
+        assert held.token
 
 
 @pytest.mark.extended

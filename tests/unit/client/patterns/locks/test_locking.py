@@ -86,7 +86,9 @@ class Queue:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now_ms = 0
         monkeypatch.setattr(clock, "monotonic_ms", lambda: self.now_ms)
-        self.breaker = CircuitBreaker(Router((), ClientOptions(), random.Random(1)))
+        router = Router((), ClientOptions(), random.Random(1))
+        router.slots.replace_with_standalone(Address("a", 1))
+        self.breaker = CircuitBreaker(router)
         self.waiters = Waiters(ThreadEvent, ClientOptions(timeout_s=5), monotonic_ms=clock.monotonic_ms)
 
     def join(self, outage: InOutage = "raise", wait_s: float = 60) -> tuple[Any, Any]:

@@ -7,7 +7,7 @@ import pytest
 
 from pycluster.client.address import Address
 from pycluster.client.connections.gevent_support import ThreadEvent
-from pycluster.client.errors import ConnectionFailedError
+from pycluster.client.errors import ConnectionFailedError, ResponseError
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.locks.locking import LockSteps
 from pycluster.client.patterns.steps.outages import OutagePolicy
@@ -36,3 +36,17 @@ def test_wait_for_a_lost_replica_is_no_outage_until_failures_span_the_timeout() 
         assert allowed.value.value.token == 0
     steps = lock.acquire()
     assert next(steps).hurry == breaker.probe_budget
+
+
+@pytest.mark.parametrize(
+    ("support_reply", "may_await"),
+    [("ERR 'once' is not supported at a Redis port", True), ("ERR unknown command 'ONCE'", False)],
+    ids=["redis-port", "valkey"],
+)
+def test_redis_port_may_await_a_replica_that_it_hides(support_reply: str, may_await: bool) -> None:
+    router = Router((), ClientOptions(), random.Random(1))
+    breaker = CircuitBreaker(router)
+    assert breaker.may_await_replica("a"), "the topology is still unknown"
+    router.slots.replace_with_standalone(Address("a", 1))
+    router.options.tokens.handle_support_reply(ResponseError(support_reply))
+    assert breaker.may_await_replica("a") == may_await
