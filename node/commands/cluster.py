@@ -124,15 +124,17 @@ class ClusterCommands:
 
         The reply is sent once the promotion is complete. FORCE promotes the replica even if the primary is
         down and other replicas may have more data, or if its search indexes are incomplete. TAKEOVER is
-        treated like FORCE, because a single coordinator decides.
+        treated like FORCE, because a single coordinator decides. A restarted primary that waits for another
+        node's data counts as a replica for FORCE.
         """
-        if self._replies.me.plain_port and self._replies.me.role is Role.PRIMARY:
+        options = [option.upper() for option in call.arguments]
+        is_primary = self._replies.me.role is Role.PRIMARY and (self._cluster_state().serving or not options)
+        if self._replies.me.plain_port and is_primary:
             # To its clients, the primary of a port's own shard is a standalone server.
             raise CommandError("ERR This instance has cluster support disabled")
-        options = [option.upper() for option in call.arguments]
         if options not in ([], [b"FORCE"], [b"TAKEOVER"]):
             raise CommandError("ERR syntax error")
-        if self._replies.me.role is Role.PRIMARY:
+        if is_primary:
             raise CommandError("ERR You should send CLUSTER FAILOVER to a replica")
         for _ in range(FAILOVER_ATTEMPTS_MAX):
             problem = await self._request_switchover(promote_self=True, is_forced=bool(options))

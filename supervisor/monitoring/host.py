@@ -138,6 +138,19 @@ class HostState:
         waits = next((each.waits for each in self.peers.values() if each.waits), None)
         return attrs.evolve(self.bus_status, waits=waits) if self.bus_status and waits else self.bus_status
 
+    @property
+    def node_waits(self) -> dict[str, str]:
+        """Maps the id of each local node whose shard cannot accept writes to the reason for the wait."""
+        if not (self.state and (status := self.cluster_status)):
+            return {}
+        reasons = {(each.slots, each.plain_port): each.waits_for for each in status.waits}
+        shards = {plan.node_id: self.state.committed_map.shard_of(plan.node_id) for plan in self.config.nodes}
+        return {
+            node_id: reason
+            for node_id, shard in shards.items()
+            if shard is not None and (reason := reasons.get((shard.slots, shard.plain_port)))
+        }
+
     @cached_property
     def settings_replies(self) -> dict[str, SettingsReply]:
         """The reachable hosts' progress with the cluster-wide settings, if any have ever been set."""

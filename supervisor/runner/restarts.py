@@ -1,19 +1,24 @@
 """Planned node restarts: one node at a time, and only after another node of the same shard can take over."""
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 import trio
 
+from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.controller.failover_waits import REPAIR_WAIT, START_WAIT
 from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.runtime import clock
+from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.cluster_config import NodePlan
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
+from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.backfills import ProgressNotes, check_progress, query_status
 from pycluster.supervisor.monitoring.convergence import has_quorum
+from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.monitoring.report.redundancy import (
     ClusterState,
     unsynced_peers,
@@ -48,6 +53,8 @@ DISK_TIMEOUT_S, FORCED_DISK_TIMEOUT_S = 60, 5
 STALLED_KILL_TIMEOUT_S = 60
 """How long a forced restart on a stalled disk waits for the new process. The old one is killed sooner."""
 POLL_INTERVAL_S = 0.2
+BLOCKED_POLL_INTERVAL_S = 3
+"""How often a restart checks whether the shard waits for an operator. The check queries all other hosts."""
 
 
 class NodeRestarter:
@@ -70,7 +77,8 @@ class NodeRestarter:
             InputError: there is no such node.
             StartError: the node keeps serving because it cannot save data that no other node has or because
                 a replica lacks a setting or has stopped building its search indexes, a required quorum is
-                missing, the disk has stalled, or the node does not come back.
+                missing, the disk has stalled, the node does not come back, or its shard waits for the repair
+                or the start of another node.
         """
         node = self._tree.config.find_node(name)
         process_at_request = self._child_of(node).identity
@@ -86,12 +94,14 @@ class NodeRestarter:
                 await self._check_quorum(node)
             # The node may have to save its data and then load it again.
             timeout_s, process = SERVE_TIMEOUT_S + 2 * SAVING_TIMEOUT_MS // 1_000, child.identity
+            if process_at_request in (None, process):
+                replace, replaced = partial(self._tree.restart, child, is_forced=is_forced), process
+            else:
+                # The node has restarted since this request, for example because of a forced restart.
+                replaced = process_at_request
+                replace = partial(self._tree.wait_replaced, child, replaced)
             with trio.move_on_after(STALLED_KILL_TIMEOUT_S if stalled else timeout_s) as scope:
-                if process_at_request in (None, process):
-                    await self._tree.restart(child, is_forced=is_forced)
-                else:
-                    # The node has restarted since this request, for example because of a forced restart.
-                    await self._tree.wait_replaced(child, process_at_request)
+                await self._run_unless_blocked(replace, child, node, replaced)
             if scope.cancelled_caught and stalled:
                 raise StartError(
                     f"{node.name} was stopped, and restarts once the disk of {stalled} completes writes again"
@@ -128,6 +138,63 @@ class NodeRestarter:
             if node.plan and node.plan.node_id == plan.node_id:
                 return node
         raise InputError(f"node {plan.name} is being removed from the cluster")
+
+    async def _run_unless_blocked(
+        self,
+        replace: Callable[[], Awaitable[None]],
+        child: Child,
+        node: NodePlan,
+        replaced: ProcessIdentity | None,
+    ) -> None:
+        """Run `replace`. Raise `StartError` if the new process waits for another node that needs an operator.
+
+        That node's restart would otherwise queue behind this one.
+        """
+        error: SupervisorError | OSError | None = None
+
+        async def watch() -> None:
+            nonlocal error
+            reason = await self._wait_until_blocked(child, node, replaced)
+            status = format_command("status", self._tree.directory.path)
+            error = StartError(
+                f"{node.name} has restarted, but its shard is DOWN and waits for {reason}; run `{status}` "
+                "for the command"
+            )
+            tasks.cancel_scope.cancel()
+
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(watch)
+            try:
+                await replace()
+            except (SupervisorError, OSError) as exc:  # the nursery would wrap it in a group
+                error = exc
+            tasks.cancel_scope.cancel()
+        if error is not None:
+            raise error
+
+    async def _wait_until_blocked(
+        self, child: Child, node: NodePlan, replaced: ProcessIdentity | None
+    ) -> str:
+        """Return the shard's wait for a repair or a start, once it has outlasted the node timeout."""
+        previous, since_ms = "", 0
+        while True:
+            await trio.sleep(BLOCKED_POLL_INTERVAL_S)
+            reason = ""
+            if child.identity not in (None, replaced) and not child.is_loading:
+                reason = await trio.to_thread.run_sync(self._query_wait, node, abandon_on_cancel=True)
+            if reason != previous:
+                previous, since_ms = reason, clock.monotonic_ms()
+            elif REPAIR_WAIT in reason or reason.endswith(START_WAIT):
+                timeout_ms = spec_fields_from_settings(self._tree.config.settings)["node_timeout_ms"]
+                if clock.monotonic_ms() - since_ms > timeout_ms:
+                    return reason
+
+    def _query_wait(self, node: NodePlan) -> str:
+        """Return the wait of a node's shard, or "" if the node has not reached its bus. Blocks."""
+        host = HostState(self._tree.directory, self._tree.config)
+        if host.bus_status is None or node.node_id in host.bus_status.unlinked:
+            return ""
+        return host.node_waits.get(node.node_id, "")
 
     async def _check_disks(self, node: NodePlan, *, is_forced: bool) -> Path | None:
         """Wait for the disks that a restart needs. Return the stalled folder that a forced restart ignores.

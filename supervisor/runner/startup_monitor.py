@@ -47,6 +47,8 @@ STARTUP_CRASHES_MAX = 4
 # that failover.
 FAILOVER_GRACE_S = 5
 POLL_INTERVAL_S = 0.25
+# For a poll that queries all other hosts.
+REMOTE_POLL_INTERVAL_S = 3
 # Enough time for hosts that start together to find each other.
 HOST_DISCOVERY_GRACE_S = 10
 # Most starts have ended by then, so they do not query the bus for damaged files.
@@ -185,8 +187,9 @@ class StartupMonitor:
     async def _wait_blocked_on_repairs(self) -> None:
         """Return once only shards without an intact copy keep nodes from serving."""
         await trio.sleep(REPAIR_CHECK_DELAY_S)
+        interval_s = REMOTE_POLL_INTERVAL_S if self._tree.config.bus_port else POLL_INTERVAL_S
         while not (problem := await self._repair_problem()):  # noqa: ASYNC110 - the bus sends no event
-            await trio.sleep(POLL_INTERVAL_S)
+            await trio.sleep(interval_s)
         self.awaited_repairs = problem
 
     async def _repair_problem(self) -> str:
@@ -198,7 +201,15 @@ class StartupMonitor:
             log.debug("cannot check for damaged files: %s", exc)
             return ""
         records = {each.record.node_id: each.record for each in bus.nodes}
-        waits = {each.shard_id: each.waits_for for each in records.values() if REPAIR_WAIT in each.waits_for}
+        reasons = {node_id: each.waits_for for node_id, each in records.items()}
+        if not (bus.is_coordinator or lease_problem(self._directory)):
+            host = HostState(self._directory, self._tree.config)
+            reasons = await trio.to_thread.run_sync(lambda: host.node_waits, abandon_on_cancel=True)
+        waits = {
+            each.shard_id: reasons[node_id]
+            for node_id, each in records.items()
+            if REPAIR_WAIT in reasons.get(node_id, "")
+        }
         needs_all = self._tree.config.settings.get("cluster-require-full-coverage") == "yes"
         for node in self._tree.nodes:
             record = None if node.plan is None else records.get(node.plan.node_id)

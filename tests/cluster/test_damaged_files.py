@@ -2,7 +2,9 @@
 
 import os
 import shutil
+import socket
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +13,8 @@ import redis
 from support.advice import advised_commands, follow_advice, wait_for_report
 from support.command_line import CommandLine
 from support.crashes import crash_host
+from support.ports import free_port
+from support.processes import kill_process, suspended
 from support.waiting import wait_until
 
 Up = Callable[..., int]
@@ -120,6 +124,47 @@ def test_advised_repair_of_two_copies_keeps_the_longer_one(
     wait_for_report(command_line, "status", lambda output: output.count("cannot load its damaged") == 2)
     follow_advice(command_line, "cannot load its damaged", source="status", stdin="y\n")
     assert job_count(command_line) == 49
+
+
+@pytest.mark.extended
+def test_restart_of_a_repaired_node_reports_the_other_damaged_copy(up: Up, command_line: CommandLine) -> None:
+    port = up(*AOF, nodes=2, replicas=1)
+    push_jobs(port, replicas=1)
+    crash_host(command_line)
+    for each in (port, port + 1):
+        damage(folder(command_line, each), "log")
+    command_line.succeed("up", "--detach")
+    for each in (port, port + 1):
+        manifest = folder(command_line, each) / "appendonlydir.damaged/appendonly.aof.manifest"
+        command_line.shell(f"pycluster check --fix {manifest}", stdin="y\n")
+    first = command_line.run("restart", str(port))
+    assert f"its shard is DOWN and waits for a repair of the damaged data files of {port + 1}" in first.stderr
+    command_line.succeed("restart", str(port + 1))
+    assert job_count(command_line) == 49
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("kind", ["sharded", "port"])
+@pytest.mark.parametrize("broken", [0, 1], ids=["primary", "replica"])
+def test_advice_gives_up_a_copy_that_cannot_start(
+    up: Up, command_line: CommandLine, broken: int, kind: str
+) -> None:
+    options = ("--redis-port", str(redis_port := free_port())) if kind == "port" else ()
+    port = up(*AOF, *options, nodes=2, replicas=1)
+    first = 2 if options else 0
+    plans = command_line.config.nodes[first:]
+    with connect(redis_port if options else port) as client:
+        client.set("job", "queued")
+    with ExitStack() as stack:
+        with suspended(command_line.supervisor), suspended(command_line.bus):
+            for index in (first, first + 1):
+                kill_process(command_line.node_process(index))
+            shutil.rmtree(command_line.directory.node_directory(plans[1 - broken]) / "appendonlydir")
+            stack.enter_context(socket.create_server(("127.0.0.1", plans[broken].port)))
+        [force, *_] = advised_commands(command_line, "gives up its data", source="status")
+        assert command_line.shell(force).strip() == "OK"
+        with connect(redis_port if options else plans[1 - broken].port) as client:
+            assert client.set("job", "new", nx=True)
 
 
 @pytest.mark.extended

@@ -1,12 +1,15 @@
 """Finds shards that cannot accept writes or whose replication has stalled. No I/O."""
 
+import shlex
 from collections.abc import Iterator, Sequence
 
+from pycluster.cluster.controller.failover_waits import START_WAIT
 from pycluster.cluster.messages.failures import without_firewall_advice
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.messages.local import ReplicationStall, ShardWait
 from pycluster.cluster.view import NodeRecord, Role
 from pycluster.supervisor.diagnostics.checks.context import CheckContext, address_of
+from pycluster.supervisor.diagnostics.checks.remedies import redis_cli_command
 from pycluster.supervisor.diagnostics.slot_ranges import format_slots
 from pycluster.supervisor.monitoring.node_problems import SyncFault
 from pycluster.supervisor.monitoring.sample import on_same_host
@@ -21,6 +24,7 @@ def check_replication(cluster: CheckContext) -> Iterator[Finding]:
         is_broken = lacks_acks or _unreachable_nodes(cluster, shard)
         remedy = _replication_remedy(cluster, shard) if is_broken else _wait_remedy(cluster)
         problem = f"cannot accept writes: waiting for {without_firewall_advice(wait.waits_for)}"
+        problem += _give_up_advice(cluster, shard) if wait.waits_for.endswith(START_WAIT) else ""
         ids = tuple(node.node_id for node in shard)
         affects = cluster.impact(*ids, operations="writes" if lacks_acks else "reads and writes")
         yield Finding("waits", _name(wait), problem, remedy, affects, symptom_of=ids)
@@ -50,6 +54,16 @@ def check_replication(cluster: CheckContext) -> Iterator[Finding]:
             )
             ids = tuple(each.node_id for each in cluster.view.shard(node.shard_id))
             yield Finding("replication", cluster.node_name(node), problem, remedy, symptom_of=ids)
+
+
+def _give_up_advice(cluster: CheckContext, shard: Sequence[NodeRecord]) -> str:
+    """Return the command that continues without the nodes that do not start, if a node is running."""
+    if not (running := [node for node in shard if node.node_id in cluster.replies]):
+        return ""
+    best = max(running, key=lambda node: cluster.replies[node.node_id].offset)
+    host = shlex.quote(address_of(best).rpartition(":")[0].strip("[]"))
+    command = f"{redis_cli_command(cluster.config.settings)} -h {host} -p {best.port} cluster failover force"
+    return f" (if it cannot start, `{command}` gives up its data)"
 
 
 def _name(fault: ShardWait | ReplicationStall) -> str:

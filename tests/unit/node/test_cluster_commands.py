@@ -89,6 +89,14 @@ async def test_failover_on_a_replica_returns_ok(args):
     assert await fail_over(*args) == OK
 
 
+async def test_primary_that_waits_for_another_copy_can_force_its_failover():
+    waiting = attrs.evolve(STATE, serving=False)
+    assert await fail_over(b"FORCE", state=waiting) == OK
+    for args, state in (((), waiting), ((b"FORCE",), STATE)):
+        with pytest.raises(CommandError, match="You should send CLUSTER FAILOVER to a replica"):
+            await fail_over(*args, state=state)
+
+
 async def test_failover_errors_match_redis():
     with pytest.raises(CommandError, match="You should send CLUSTER FAILOVER to a replica"):
         await fail_over(state=STATE)
