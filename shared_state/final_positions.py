@@ -5,11 +5,18 @@ before the failover. The next bus would otherwise assume a crash, and could prom
 
 After a full stop, the nodes are compared by their files instead. The position is then saved under another
 name. It is used if the node fails to start, and to record in the history whether the start lost writes.
+
+A file names the inode of its folder, which reveals that the cluster directory was put back from a copy.
 """
 
+import errno
+import fcntl
 import json
 import logging
+import os
 from pathlib import Path
+
+import attrs
 
 from pycluster.cluster.messages.incarnations import FinalPosition
 from pycluster.cluster.view import NodeId
@@ -19,6 +26,8 @@ from pycluster.runtime.files import replace_file
 log = logging.getLogger(__name__)
 
 FINAL_POSITIONS_DIRECTORY_NAME = "final-positions"
+_FS_IOC_GETVERSION = 0x80087601
+"""From linux/fs.h: returns the generation of an inode, which changes when its number is reused."""
 
 
 def save_final_position(directory: Path, position: FinalPosition, *, is_full_stop: bool = False) -> None:
@@ -26,7 +35,7 @@ def save_final_position(directory: Path, position: FinalPosition, *, is_full_sto
     path = _path(directory, position.incarnation.node_id, is_full_stop)
     try:
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        replace_file(path, json.dumps(to_plain(position)).encode())
+        replace_file(path, json.dumps({**to_plain(position), "folder": _identify(path.parent)}).encode())
     except OSError as exc:
         log.warning("cannot save the final replication position: %s", exc)
 
@@ -37,7 +46,8 @@ def load_final_position(
     """Read a node's file. Return None if it is missing or unreadable."""
     path = _path(directory, node_id, is_full_stop)
     try:
-        return from_plain(FinalPosition, json.loads(path.read_bytes()), "position")
+        position = from_plain(FinalPosition, plain := json.loads(path.read_bytes()), "position")
+        return attrs.evolve(position, is_copied=plain.get("folder") not in (None, _identify(path.parent)))
     except FileNotFoundError:
         return None
     except (OSError, ValueError, MessageError) as exc:
@@ -49,6 +59,21 @@ def delete_final_positions(directory: Path, node_id: NodeId) -> None:
     """Delete the files of a removed node. Raises `OSError`."""
     for is_full_stop in (False, True):
         _path(directory, node_id, is_full_stop).unlink(missing_ok=True)
+
+
+def _identify(folder: Path) -> str:
+    """Return the inode number of a folder, with its generation if the file system has one."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        try:
+            generation = fcntl.ioctl(descriptor, _FS_IOC_GETVERSION, bytes(8)).hex()
+        except OSError as exc:
+            if exc.errno not in (errno.ENOTTY, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EACCES):
+                raise
+            generation = ""
+        return f"{os.fstat(descriptor).st_ino}:{generation}"
+    finally:
+        os.close(descriptor)
 
 
 def _path(directory: Path, node_id: NodeId, is_full_stop: bool) -> Path:

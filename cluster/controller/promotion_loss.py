@@ -29,6 +29,8 @@ def promotion_loss(
     members = cluster_map.members_by_shard[shard.shard_id]
     reported = collect_candidates(shard, members, incarnations, rules).reported
     data, end = reported[promoted], _final_position(shard, reported, incarnations)
+    if end is not None and end.is_copied:
+        return LossKind.ROLLBACK
     if end is not None and data.offset >= end.offset:
         is_same_stream = bool(end.replication_id) and data.replication_id == end.replication_id
         # An in-sync replica may still have the replication id of an earlier primary.

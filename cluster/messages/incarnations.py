@@ -196,6 +196,7 @@ class FinalPosition:
         up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier. A replica below this offset is not up to
             date.
         is_persisted: It shut down cleanly and saved all its data to a file that the next incarnation loads.
+        is_copied: The position is from a copy of the cluster directory, whose original may have continued.
     """
 
     incarnation: Incarnation
@@ -203,6 +204,7 @@ class FinalPosition:
     offset: int = attrs.field(validator=is_counter)
     up_to_date_offset: int = attrs.field(validator=is_counter)
     is_persisted: bool = False
+    is_copied: bool = attrs.field(default=False, metadata={LATER: True})
 
 
 @wire_names(incarnation="run", is_unresponsive="is_silent")

@@ -78,7 +78,8 @@ def write_behind(client: Cluster[bytes], rows: dict[str, str]) -> WriteBehind:
 
 
 @pytest.mark.extended
-def test_journal_of_an_aof_that_was_copied_back_is_written_only_on_request(tmp_path: Path) -> None:
+@pytest.mark.parametrize("pattern", ["cluster/nodes/*/appendonlydir", "cluster"], ids=["aof", "directory"])
+def test_journal_that_was_copied_back_is_written_only_on_request(tmp_path: Path, pattern: str) -> None:
     rows: dict[str, str] = {}
     directory, backup = tmp_path / "cluster", tmp_path / "backup"
 
@@ -88,14 +89,14 @@ def test_journal_of_an_aof_that_was_copied_back_is_written_only_on_request(tmp_p
     with start() as cluster, closing(Cluster.from_url(cluster.url)) as client:
         write_behind(client, rows).set("a", "old")
         _, port = cluster.address
-    [aof] = directory.glob("nodes/*/appendonlydir")
-    shutil.copytree(aof, backup)
+    [copied] = tmp_path.glob(pattern)
+    shutil.copytree(copied, backup, symlinks=True)
     with start(port) as cluster, closing(Cluster.from_url(cluster.url)) as client:
         with (users := write_behind(client, rows)):
             users.set("a", "new")
         assert (rows, users.recovered()) == ({"a": "new"}, ())
-    shutil.rmtree(aof)
-    shutil.copytree(backup, aof)
+    shutil.rmtree(copied)
+    shutil.copytree(backup, copied, symlinks=True)
     with start(port) as cluster, closing(Cluster.from_url(cluster.url)) as client:
         with (users := write_behind(client, rows)):
             users.set("b", "later")
