@@ -61,7 +61,7 @@ def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]
             try:
                 if has_work:
                     client._ensure_loaded()
-                    driver.run(_replay(target, queued_by_shard(client).values()), hurry=client.breaker.budget)
+                    driver.run(_replay(target, queued_by_shard(source).values()), hurry=client.breaker.budget)
             except ClusterError as exc:
                 log.debug("failed to replay the queued deletions, will retry: %s", exc)
             except Exception:  # from `address_remap`, for example; no other thread would replay them
