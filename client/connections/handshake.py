@@ -105,6 +105,10 @@ def _authenticate_internal(secret: str) -> Generator[list[tuple[str | int, ...]]
 
 
 def _handshake_error(error: ResponseError, address: Address) -> Exception:
+    if error.code == "NOAUTH":
+        return AuthenticationError(
+            "NOAUTH the server requires a password: pass `password`, or put it in the URL"
+        )
     if isinstance(error, (AuthenticationError, LoadingError)):
         return error
     if error.code == "DENIED":
