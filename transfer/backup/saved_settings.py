@@ -20,6 +20,7 @@ from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import DATABASES_COUNT, received_facts
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.configuration.open_users import PROTECTED_MODE
 from pycluster.supervisor.configuration.port_entries import PortEntry, port_entries
 from pycluster.supervisor.configuration.port_facts import (
     describe_ports,
@@ -101,6 +102,8 @@ def restore_options(
 ) -> tuple[UpOptions, list[str]]:
     """Return the options that open `ports` and restore the settings of `data`, and the skipped settings."""
     shared, is_port_restore = dict(manifest.settings), all(each.plain_port for each in data)
+    # The source may have had a password instead, which the target does not necessarily get.
+    shared.pop(PROTECTED_MODE, None)
     if "://" in manifest.source:
         # Older releases stored the defaults of a `--from` source too.
         shared = without_defaults(shared)
@@ -128,7 +131,7 @@ def restore_options(
             by_port[port] = own
         for name, value in {**shared, **each.settings, **each.client_settings}.items():
             is_stale = current.get(name) != value or name in settings | own
-            if is_stale and (name in current or name in each.client_settings):
+            if is_stale and name != PROTECTED_MODE and (name in current or name in each.client_settings):
                 by_clients[PortEntry(port, name).name] = each.client_settings.get(name)
     return UpOptions(
         settings=settings, cache=cache, ports=tuple(ports), port_settings=by_port, client_settings=by_clients

@@ -101,6 +101,12 @@ def test_restore_leaves_already_matching_settings_unchanged() -> None:
     assert restored(cache, cluster(policy)).settings == cache.settings
 
 
+def test_protected_mode_is_not_lifted() -> None:
+    assert settings_to_restore(cluster({"protected-mode": "no", "hz": "20"}), cluster({})).settings == {
+        "hz": "20"
+    }
+
+
 def test_explicit_maxmemory_is_restored_instead_of_the_cache_size() -> None:
     settings = settings_to_restore(cluster({}, {"maxmemory": "80mb"}).with_cache_budget("64mb"), cluster({}))
     assert (settings.settings, settings.cache) == ({"maxmemory": "80mb"}, None)
