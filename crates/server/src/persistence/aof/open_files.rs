@@ -33,8 +33,11 @@ const HEADROOM_BATCHES: u64 = 8;
 const FREE_BYTES_PER_HEADROOM_BYTE: u64 = 64;
 /// This part of the headroom is left for annotations, which stream offsets do not count.
 const ANNOTATIONS_BYTES: u64 = 16 << 10;
-/// A checksum precedes each fsync, and also ends a segment of this size.
-const SEGMENT_BYTES_MAX: u64 = 1 << 20;
+/// A checksum precedes each fsync, and also follows the chunk with which a segment reaches this size. A repair
+/// discards a damaged segment from its start.
+const SEGMENT_BYTES_MAX: u64 = 4 << 10;
+/// The checksums of full segments take less than this fraction of the file.
+const BYTES_PER_CHECKSUM_BYTE: u64 = SEGMENT_BYTES_MAX / 32;
 
 /// The writer thread's state from one start of the AOF until the next stop.
 pub(super) struct OpenFiles {
@@ -345,8 +348,10 @@ impl OpenFiles {
     /// Returns the stream offset up to which every file that the manifest may list has disk space.
     fn allocated_offset(&self) -> u64 {
         let files = self.listed.iter().chain(self.rewritten.iter().filter(|_| self.is_installing()));
-        let ends =
-            files.map(|it| it.written().offset + it.headroom_bytes().saturating_sub(ANNOTATIONS_BYTES));
+        let ends = files.map(|file| {
+            let annotations_bytes = ANNOTATIONS_BYTES + file.headroom_bytes() / BYTES_PER_CHECKSUM_BYTE;
+            file.written().offset + file.headroom_bytes().saturating_sub(annotations_bytes)
+        });
         ends.min().unwrap_or(u64::MAX)
     }
 

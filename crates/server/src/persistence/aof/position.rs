@@ -8,8 +8,8 @@ use pycluster_store::rdb::write::ReplicationInfo;
 use super::annotations::{EndMarker, PositionMarker};
 
 /// Maximum number of stream ranges to remember. This many ranges are enough to refill a backlog even if
-/// timestamp annotations split the stream frequently.
-const STREAM_RANGES_MAX: usize = 4_096;
+/// checksums split the stream every few KiB.
+const STREAM_RANGES_MAX: usize = 65_536;
 
 /// Derives the replication position from a file's position markers and the command bytes that follow them.
 #[derive(Debug, Default)]
