@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import shlex
 import shutil
 import sys
 from collections.abc import Iterable
@@ -16,7 +17,10 @@ import click
 from rich.table import Table
 
 from pycluster.node._engine import check_aof, check_rdb, rdb_position
-from pycluster.runtime.files import copy_owner, sync_directory
+from pycluster.node.aof_manifest import ownership_lines, reconstruct_manifest
+from pycluster.node.file_names import DAMAGED_SUFFIX
+from pycluster.node.set_aside import next_set_aside_path
+from pycluster.runtime.files import copy_owner, replace_file, sync_directory
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.terminal import Terminal
@@ -48,8 +52,8 @@ def check(*, path: Path, fix: bool, yes: bool, as_json: bool) -> None:
     """Verify an RDB file or append-only file (AOF).
 
     Reports the contents of FILE and the offset of any corruption. FILE can also be an AOF manifest. Nothing
-    is modified without --fix, which removes an incomplete last command. To discard more, it asks first, and
-    keeps a copy of the file as NAME.original.
+    is modified without --fix, which removes an incomplete last command. To discard more or to rebuild a
+    manifest, it asks first, and keeps a copy of the file as NAME.original.
 
     Exit status: 1 if the file is damaged, 0 otherwise.
 
@@ -124,10 +128,14 @@ def check_aof_files(path: Path, *, fix: bool, assume_yes: bool) -> CheckResult:
     """Check an AOF, or all files listed in a manifest. Raise `OSError` if a file is unreadable, or
     `InputError` for an invalid manifest.
     """
+    old_manifest = (
+        _repair_manifest(path, assume_yes=assume_yes) if fix and path.suffix == ".manifest" else None
+    )
     try:
         files = check_aof(path, fix)
     except ValueError as exc:
-        raise InputError(f"{path} is not a valid AOF manifest: {exc}") from exc
+        hints = _give_up_hints(path) if fix else ["to rebuild it, add --fix"]
+        raise InputError("; ".join([f"{path} is not a valid AOF manifest: {exc}", *hints])) from exc
     original = None
     # Truncating the last file does not help while an earlier one is damaged.
     is_only_damage = all(file["damage"] is None for file in files[:-1])
@@ -150,13 +158,14 @@ def check_aof_files(path: Path, *, fix: bool, assume_yes: bool) -> CheckResult:
         for file in files
         if file["damage"] is not None
     ]
-    notes = [f"the original is kept as {original}"] if original else []
-    lines = [*damages, *notes, "damaged" if bad else "repaired" if damages else "intact"]
+    notes = [f"the original is kept as {each}" for each in (old_manifest, original) if each]
+    notes += _give_up_hints(path) if fix and bad else []
+    lines = [*damages, *notes, "damaged" if bad else "repaired" if damages or old_manifest else "intact"]
     verdict = "\n".join(map(escape_line, lines))
     json_fields: JsonObject = {
         "file": str(path),
         "kind": "aof",
-        "original": original and str(original),
+        "original": (kept := original or old_manifest) and str(kept),
         "files": [
             {**file, "path": str(file["path"]), "place": _position_fields(file["place"])} for file in files
         ],
@@ -168,20 +177,63 @@ def check_aof_files(path: Path, *, fix: bool, assume_yes: bool) -> CheckResult:
     return CheckResult([table for table in tables if table.row_count], json_fields, not bad, verdict)
 
 
+def _repair_manifest(path: Path, *, assume_yes: bool) -> Path | None:
+    """Rebuild a damaged manifest, if the user agrees. Return the copy of the original."""
+    if not (lines := reconstruct_manifest(path)):
+        return None
+    try:
+        listed = [file["path"] for file in check_aof(path, False)]
+    except ValueError as exc:
+        damage = str(exc)
+    else:
+        # With fewer files than entries, a file is lost, and the manifest is right.
+        if len(listed) != len(lines) or all(each.exists() for each in listed):
+            return None
+        damage = "it lists a file that does not exist"
+    original = _original_path(path)
+    question = f"{path} is damaged: {damage}. Rebuild it from {' and '.join(lines)}?"
+    if not (assume_yes or _confirm(question, original)):
+        return None
+    try:
+        with path.open("rb") as damaged:
+            _copy_durably(damaged, original)
+        replace_file(path, "".join([*lines.values(), *ownership_lines(path)]).encode())
+    except OSError as exc:
+        raise SupervisorError(f"cannot repair {path} and keep a copy of it: {exc.strerror}") from exc
+    return original
+
+
+def _give_up_hints(path: Path) -> list[str]:
+    """Return how to continue without an AOF that its node has found damaged; empty for any other AOF."""
+    folder = path.absolute().parent
+    if folder.suffix != DAMAGED_SUFFIX:
+        return []
+    move = shlex.join(("mv", str(folder), str(next_set_aside_path(folder.with_suffix("")))))
+    return [f"to give up all data of this AOF instead, run `{move}` and restart its node"]
+
+
+def _original_path(path: Path) -> Path:
+    names = (f"{path.name}.original{f'-{number}' if number else ''}" for number in itertools.count())
+    return next(each for each in map(path.with_name, names) if not each.exists(follow_symlinks=False))
+
+
+def _confirm(question: str, original: Path) -> bool:
+    try:
+        return click.confirm(escape_line(f"{question} A copy is kept as {original.name}."), err=True)
+    except click.Abort:
+        click.echo("\nnothing has changed: to repair the file without a question, add --yes", err=True)
+        return False
+
+
 def _discard_damaged_tail(file: AofFileReport, *, assume_yes: bool) -> Path | None:
     """Truncate a file at its first invalid command, if the user agrees. Return the copy of the original."""
     path, good_bytes = file["path"], file["good_bytes"]
-    names = (f"{path.name}.original{f'-{number}' if number else ''}" for number in itertools.count())
-    original = next(each for each in map(path.with_name, names) if not each.exists(follow_symlinks=False))
-    question = escape_line(
+    original = _original_path(path)
+    question = (
         f"{path} is damaged: {file['damage']}. Discard its last {file['total_bytes'] - good_bytes:,} of "
-        f"{file['total_bytes']:,} bytes, which may hold valid writes? A copy is kept as {original.name}."
+        f"{file['total_bytes']:,} bytes, which may hold valid writes?"
     )
-    try:
-        if not (assume_yes or click.confirm(question, err=True)):
-            return None
-    except click.Abort:
-        click.echo("\nnothing has changed: to discard these bytes without a question, add --yes", err=True)
+    if not (assume_yes or _confirm(question, original)):
         return None
     try:
         with path.open("r+b") as damaged:

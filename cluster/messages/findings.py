@@ -93,11 +93,13 @@ class Finding:
 
 
 def format_findings(findings: Iterable[Finding]) -> Iterator[str]:
-    """Yield a line for each finding. A symptom refers to an earlier line that has its manual remedy."""
+    """Yield a line for each finding. A manual remedy or a repair of files is printed only once."""
     first_with: dict[Remedy, Finding] = {}
     for each in findings:
         first = first_with.setdefault(each.remedy, each)
-        is_repeated = first is not each and each.symptom_of and not each.command
+        is_repeated = first is not each and (
+            first.kind == "damaged-file" or (each.symptom_of and not each.command)
+        )
         yield str(attrs.evolve(each, remedy=Remedy(f"as for {first.where}")) if is_repeated else each)
 
 

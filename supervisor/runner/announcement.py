@@ -33,7 +33,7 @@ async def announce(
 ) -> tuple[ClusterReport, bool]:
     """Wait for the files, users, replicas and follower of a start. A stop request ends the waits.
 
-    Returns the report that was shown, and whether all options of the start are in effect.
+    Returns the report that was shown, and whether a shard serves and all options of the start are in effect.
     """
     directory, startup = host.directory, host.startup
     for note in await trio.to_thread.run_sync(exposure_warnings, directory, host.tree.config):
@@ -73,7 +73,7 @@ async def announce(
     if follower.message:
         display.show_note(follower.message)
     has_failed = claimed.applied.settings_rejected or follower.has_failed or host.committer.withdrawal
-    return report, not (unwritten or has_failed or report.password_problem)
+    return report, not (unwritten or has_failed or report.password_problem or startup.is_every_shard_down)
 
 
 async def _wait_for_initial_files(claimed: DirectoryClaim, host: Services) -> list[str]:

@@ -79,6 +79,8 @@ class StartupMonitor:
         """Describes the other hosts that the nodes are waiting for, if that is what blocks startup."""
         self.awaited_repairs = ""
         """Describes the shards without an intact copy, if all other shards serve."""
+        self.is_every_shard_down = False
+        """Whether `awaited_repairs` leaves no shard that serves, on any host."""
 
     def handle(self, each: Child, event: ChildEvent) -> None:
         """Handle a child's lifecycle event during startup."""
@@ -217,6 +219,11 @@ class StartupMonitor:
                 return ""
             if not (node.serving.is_set() or record.shard_id in waits or needs_all):
                 return ""
+        shards = {each.shard_id for each in records.values() if each.slots or each.plain_port}
+        is_any_serving = any(node.serving.is_set() for node in self._tree.nodes)
+        self.is_every_shard_down = bool(waits) and (
+            shards <= waits.keys() or (needs_all and not is_any_serving)
+        )
         status = format_command("status", self._directory.path)
         return "\n".join(
             f"a shard is DOWN and waits for {each}; run `{status}` for the command" for each in waits.values()

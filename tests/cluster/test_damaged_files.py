@@ -57,6 +57,12 @@ def damage(node: Path, part: str) -> None:
         log.unlink()
 
 
+def start_without_serving(cli: CommandLine) -> None:
+    """Start a cluster whose only shard waits for a repair."""
+    result = cli.run("up", "--detach")
+    assert (result.returncode, "a shard is DOWN" in result.stdout) == (1, True), result
+
+
 def job_count(cli: CommandLine) -> int:
     return int(cli.succeed("cli", "--raw", "LLEN", FIRST_SHARD_KEY))
 
@@ -109,6 +115,29 @@ def test_other_shards_serve_until_the_advised_repair(
     command_line.wait_until_healthy()
 
 
+@pytest.mark.gate_cases("manifest-crash")
+@pytest.mark.parametrize("stop", ["crash", "down"])
+@pytest.mark.parametrize("part", ["manifest", "value"])
+def test_advised_repair_of_the_only_copy_keeps_the_writes_before_the_damage(
+    up: Up, command_line: CommandLine, part: str, stop: str
+) -> None:
+    port = up(*AOF, nodes=1)
+    with connect(port) as node:
+        for _ in range(JOBS):
+            node.rpush(FIRST_SHARD_KEY, "x" * 1_000)
+    push_jobs(port, replicas=0)
+    if stop == "crash":
+        crash_host(command_line)
+    else:
+        command_line.succeed("down")
+        (folder(command_line, port) / "dump.rdb").unlink()
+    damage(folder(command_line, port), part)
+    start_without_serving(command_line)
+    follow_advice(command_line, "cannot load its damaged", source="status", stdin="y\n")
+    # A checksum covers about 4 KiB.
+    assert job_count(command_line) in ([2 * JOBS] if part == "manifest" else range(JOBS - 4, JOBS + 50))
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
 def test_advised_repair_of_two_copies_keeps_the_longer_one(
@@ -120,8 +149,11 @@ def test_advised_repair_of_two_copies_keeps_the_longer_one(
     damage(folder(command_line, port + index), "log")
     for log in folder(command_line, port + 1 - index).glob("appendonlydir/*.incr.aof"):
         log.write_bytes(log.read_bytes().replace(b"job 10 \r\n", bytes(9)))
-    assert "a shard is DOWN" in command_line.succeed("up", "--detach")
-    wait_for_report(command_line, "status", lambda output: output.count("cannot load its damaged") == 2)
+    start_without_serving(command_line)
+    status = wait_for_report(
+        command_line, "status", lambda output: output.count("cannot load its damaged") == 2
+    )
+    assert (status.count("check --fix"), status.count("mv ")) == (2, 0)
     follow_advice(command_line, "cannot load its damaged", source="status", stdin="y\n")
     assert job_count(command_line) == 49
 
@@ -133,7 +165,7 @@ def test_restart_of_a_repaired_node_reports_the_other_damaged_copy(up: Up, comma
     crash_host(command_line)
     for each in (port, port + 1):
         damage(folder(command_line, each), "log")
-    command_line.succeed("up", "--detach")
+    start_without_serving(command_line)
     for each in (port, port + 1):
         manifest = folder(command_line, each) / "appendonlydir.damaged/appendonly.aof.manifest"
         command_line.shell(f"pycluster check --fix {manifest}", stdin="y\n")
@@ -179,7 +211,7 @@ def test_empty_node_does_not_replace_a_damaged_one(up: Up, command_line: Command
     (folder(command_line, port + 1 - index) / "dump.rdb").unlink()
     for _ in range(2):
         command_line.succeed("down")
-        assert "a shard is DOWN" in command_line.succeed("up", "--detach")
+        start_without_serving(command_line)
     (node / "dump.rdb.damaged").write_bytes(intact)
     command_line.shell(advised_commands(command_line, "cannot load its damaged", source="status")[-2])
     assert job_count(command_line) == JOBS

@@ -23,8 +23,10 @@ def test_hosts_start_and_repair_their_copies_one_at_a_time(hosts: tuple[Host, ..
         for host, job in ((first, b"job b "), (second, b"job c ")):
             for log in host.cli.path.glob("nodes/*/appendonlydir/*.incr.aof"):
                 log.write_bytes(log.read_bytes().replace(job + b"\r\n", bytes(8)))
-        for host in (first, second):
-            host.up()
+        # The first host may report either its damaged copy or the absent host.
+        first.cli.run("up", "--detach")
+        result = second.cli.run("up", "--detach")
+        assert (result.returncode, "a shard is DOWN" in result.stdout) == (1, True), result
         outputs = []
         for host, status in ((first, 1), (second, 0)):
             problem = f"{host.cli.config.nodes[0].name}: cannot load its damaged"

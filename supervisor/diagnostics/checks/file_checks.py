@@ -109,16 +109,13 @@ def _repair_remedy(paths: Sequence[Path], restart: str) -> Remedy:
         for manifest in path.glob("*.manifest")
         if not manifest.name.startswith("temp-")
     }
-    give_up = " && ".join((*moves.values(), restart))
     if fixes:
-        action = (
-            "cut the AOF at the damage, which loses the later writes (if it cannot be repaired, "
-            f"`{give_up}` gives up all its data)"
-        )
+        others = "" if len(fixes) == len(paths) else ", and give up the other damaged files"
+        action = f"repair the AOF, which asks before it discards writes{others}"
     else:
         action = f"replace {join_with_and([*map(str, paths)])} and run `{restart}`, or give up the data"
     return Remedy(
-        f"unless another node of the shard has an intact copy, {action}",
+        f"unless another node has an intact copy, {action}",
         " && ".join((*(moves | fixes).values(), restart)),
         needs_supervisor=True,
     )

@@ -103,3 +103,45 @@ def test_fix_keeps_every_original_whose_commands_it_discards(tmp_path: Path) -> 
     path.write_bytes(second)
     assert _fix(path, "--yes") == 0
     assert _contents(tmp_path) == {"log.aof": SET, "log.aof.original": first, "log.aof.original-1": second}
+
+
+MANIFEST = b"file a.2.base.aof seq 2 type b\nfile a.3.incr.aof seq 3 type i\nfile a.tripwire seq 1 type h\n"
+
+
+def _write_aof(tmp_path: Path, manifest: bytes, *names: str) -> Path:
+    (folder := tmp_path / "aof.damaged").mkdir()
+    for name in names:
+        (folder / name).write_bytes(SET)
+    (path := folder / "a.manifest").write_bytes(manifest)
+    return path
+
+
+@pytest.mark.parametrize("word", [b"file", b"incr"], ids=["syntax", "file name"])
+def test_fix_rebuilds_a_manifest_and_keeps_the_original(tmp_path: Path, word: bytes) -> None:
+    damaged = MANIFEST.replace(word, b"XXXX")
+    path = _write_aof(tmp_path, damaged, "a.2.base.aof", "a.3.incr.aof")
+    assert _fix(path, answer="y\n") == 0
+    assert (path.read_bytes(), path.with_name("a.manifest.original").read_bytes()) == (MANIFEST, damaged)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("a.3.incr.aof",),
+        ("a.2.base.aof", "a.2.incr.aof", "a.3.incr.aof"),
+        ("a.1.base.aof", "a.1.incr.aof", "temp-a.incr"),
+    ],
+    ids=["lost base", "obsolete log", "interrupted rewrite"],
+)
+def test_fix_does_not_guess_a_manifest(tmp_path: Path, names: tuple[str, ...]) -> None:
+    path = _write_aof(tmp_path, bytes(8), *names)
+    with pytest.raises(InputError, match=r"to give up all data .*aof\.set-aside-1"):
+        _fix(path, "--yes")
+    assert path.read_bytes() == bytes(8)
+
+
+def test_fix_does_not_hide_a_lost_file(tmp_path: Path) -> None:
+    path = _write_aof(tmp_path, MANIFEST, "a.2.base.aof")
+    result = CliRunner().invoke(check, ["--fix", "--yes", str(path)], catch_exceptions=False)
+    assert (result.exit_code, path.read_bytes()) == (1, MANIFEST)
+    assert f"`mv {path.parent} {tmp_path / 'aof.set-aside-1'}`" in result.output
