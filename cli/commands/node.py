@@ -123,8 +123,10 @@ def node(
         return
     _check_process_options(settings, level)
     check_settings(settings)
-    _check_directory(path or Path(), saves_by_default="save" not in settings)
+    saves_by_default = "save" not in settings
     settings = {PROTECTED_MODE: "yes", **snapshot_defaults(settings), **settings}
+    if path is not None and not path.is_dir():
+        raise InputError(f"directory {path} does not exist")
     log_file = settings.get("logfile", "")
     if log_file:
         _preserve_stderr()
@@ -149,6 +151,7 @@ def node(
         tls_port=int(settings.get("tls-port", "0")),
         memcached_port=memcached_port,
         primary=primary,
+        saves_by_default=saves_by_default,
     )
     os.chdir(path or Path())
     try:
@@ -159,17 +162,6 @@ def node(
         raise SupervisorError(str(exc)) from exc
     if not has_saved:
         sys.exit(STATUS_UNSAVED)
-
-
-def _check_directory(path: Path, *, saves_by_default: bool) -> None:
-    """Raise `InputError` if the directory is missing, or if the default snapshots would fail in it."""
-    if not path.is_dir():
-        raise InputError(f"directory {path} does not exist")
-    if saves_by_default and not os.access(path, os.W_OK | os.X_OK, effective_ids=True):
-        raise InputError(
-            f"directory {path.absolute()} is not writable, so the data would be lost at exit: pass --dir "
-            'with another directory, or --save "" to run without snapshots'
-        )
 
 
 def _check_process_options(settings: dict[str, str], level: str) -> None:

@@ -1,7 +1,6 @@
 """`pycluster node`: a standalone node, started like redis-server."""
 
 import json
-import os
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -158,22 +157,16 @@ def test_node_tolerates_sighup_and_a_deleted_directory(tmp_path: Path) -> None:
         assert "exiting without saving" in log
 
 
-def test_node_refuses_a_directory_in_which_it_cannot_save(tmp_path: Path) -> None:
-    (tmp_path / "closed").mkdir(mode=0o555)
-    # Root ignores file permissions unless this capability is dropped.
-    prefix = () if os.geteuid() else ("setpriv", "--bounding-set=-dac_override")
-    done = CommandLine(tmp_path / "closed", prefix).run("node", "--port", "0")
-    assert (done.returncode, 'or --save ""' in done.stderr) == (2, True)
-
-
 def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
     aof_args = ["--appendonly", "yes", "--appendfsync", "always"]
     with _node("--dir", str(tmp_path), *aof_args) as (process, client):
-        for args in (["--appendonly", "yes"], ["--save", "60 1"], []):
+        for args in (["--appendonly", "yes"], ["--save", "60 1"]):
             done = CommandLine(tmp_path).run("node", "--port", "0", *args)
             assert done.returncode == 1
             assert f"another node runs in {tmp_path}" in done.stderr
-        with _node("--dir", str(tmp_path), "--save", "") as (_, other):
+        # This node was given no persistence options, so it may share the directory.
+        with _node("--dir", str(tmp_path)) as (_, other):
+            assert other.config_get("save") == {"save": ""}
             with pytest.raises(redis.ResponseError, match="Unable to turn on AOF"):
                 other.config_set("appendonly", "yes")
             with pytest.raises(redis.ResponseError):
