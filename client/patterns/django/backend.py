@@ -1,6 +1,6 @@
 """The base of the Django cache backend: cluster access and outage handling."""
 
-from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final, Self
@@ -17,6 +17,15 @@ from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.settings import is_switched_off
+from pycluster.client.patterns.django.add_locks import (
+    ADDS,
+    DROP_CAUSE,
+    forget_add,
+    forget_keys_after,
+    latest_add,
+    record_if_stored,
+    record_suppressed_add,
+)
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.django.clear_script import clear_by_script
 from pycluster.client.patterns.django.clients import CLIENTS
@@ -30,12 +39,6 @@ from pycluster.client.patterns.django.key_pattern import (
 )
 from pycluster.client.patterns.django.near_registry import drop_copies
 from pycluster.client.patterns.django.options import parse_options, parse_text, split_location
-from pycluster.client.patterns.django.suppressed_adds import (
-    SUPPRESSED_ADDS,
-    forget_adds_after,
-    record_add,
-    take_add,
-)
 from pycluster.client.patterns.steps.deletion_queue import Delete, is_queued
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
@@ -125,16 +128,44 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         on_suppressed: OnSuppressed | None,
         is_admission: bool,
     ) -> Steps[R]:
-        if SUPPRESSED_ADDS and on_suppressed is not None:
-            steps = forget_adds_after(steps, (self._config.name, key))
         on_error = None if on_suppressed is None else partial(on_suppressed, client)
         policy = OutagePolicy(client.breaker, "allow")
         return policy.run_with_fallback(key, steps, lambda _: fallback, on_error, is_admission=is_admission)
 
+    # Keys that may be locks: see `add_locks`.
+
+    def _acquiring(self, name: str, ttl_ms: int | None, steps: Steps[bool]) -> Steps[bool]:
+        if not self._ignore_exceptions:
+            return steps
+        return record_if_stored(steps, (self._config.name, name), ttl_ms)
+
+    def _renewing(self, name: str, ttl_ms: int | None, steps: Steps[bool]) -> Steps[bool]:
+        add = latest_add((self._config.name, name)) if ADDS else None
+        return self._acquiring(name, ttl_ms, steps) if add is not None and add.is_stored else steps
+
+    def _overwriting[R](self, names: Iterable[str], steps: Steps[R]) -> Steps[R]:
+        locks = ADDS and [lock for name in names if (lock := (self._config.name, name)) in ADDS]
+        return forget_keys_after(steps, locks) if locks else steps
+
+    def _mark_as_value(self, name: str) -> None:
+        ADDS.pop((self._config.name, name), None)
+
+    def _drops_deletion(self, name: str) -> bool:
+        """Return whether a ``delete`` would release a lock that its caller never held, and count that."""
+        add = latest_add((self._config.name, name))
+        if add is None or add.is_stored:
+            return False
+        forget_add((self._config.name, name), add)
+        record_dropped(1, DROP_CAUSE)
+        return True
+
+    def _keys_to_delete(self, names: Collection[str]) -> Collection[str]:
+        return [name for name in names if not self._drops_deletion(name)] if ADDS else names
+
     # The consequences of a write whose error is suppressed. `done` lists the keys of a batch that succeeded.
 
     def _suppressed_add(self, name: str, ttl_ms: int | None) -> OnSuppressed:
-        return lambda _client, _error: record_add((self._config.name, name), ttl_ms)
+        return lambda _client, _error: record_suppressed_add((self._config.name, name), ttl_ms)
 
     def _suppressed_set(
         self, names: Iterable[str], ttl_ms: int | None, done: Container[str] = ()
@@ -143,19 +174,35 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return self._suppressed_deletion(names, done)
 
         def queue(client: AnyCluster, error: ClusterError) -> None:
-            failed = [name for name in names if name not in done]
-            record_dropped(_queue(client, failed, self._values.delete_outdated, is_write=True), error)
+            for delete, keys in self._plan_deletions(names, done, is_release=False).items():
+                record_dropped(_queue(client, keys, delete, is_write=True), error)
 
         return queue
 
     def _suppressed_deletion(self, names: Iterable[str], done: Container[str] = ()) -> OnSuppressed:
         def queue(client: AnyCluster, error: ClusterError) -> None:
-            failed = [name for name in names if name not in done]
-            queued = [name for name in failed if not take_add((self._config.name, name))]
-            record_dropped(len(failed) - len(queued), "it follows a failed `add`, and may release a lock")
-            _queue_or_raise(client, queued, self._values.delete_outdated, error)
+            for delete, keys in self._plan_deletions(names, done, is_release=True).items():
+                _queue_or_raise(client, keys, delete, error)
 
         return queue
+
+    def _plan_deletions(
+        self, names: Iterable[str], done: Container[str], *, is_release: bool
+    ) -> dict[Delete, list[str]]:
+        """Group the failed keys by the deletion to queue. Omit the locks that this process never held."""
+        delete = self._values.delete_outdated
+        plan: dict[Delete, list[str]] = {}
+        for name in (name for name in names if name not in done):
+            if (add := latest_add((self._config.name, name))) is None:
+                plan.setdefault(delete, []).append(name)
+                continue
+            if is_release:
+                forget_add((self._config.name, name), add)
+            if add.is_stored:
+                plan[partial(add.delete_until_expiry, delete)] = [name]
+            else:
+                record_dropped(1, DROP_CAUSE)
+        return plan
 
     def _suppressed_invalidation(self, tag_keys: Iterable[str], done: Container[str]) -> OnSuppressed:
         return lambda client, error: _queue_or_raise(

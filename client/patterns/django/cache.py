@@ -11,6 +11,7 @@ from pycluster.client.errors import ClusterError, WrongTypeError
 from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.tags import Tags
+from pycluster.client.patterns.django.add_locks import ADDS
 from pycluster.client.patterns.django.arguments import seconds_until, to_seconds
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
@@ -46,7 +47,7 @@ class ClusterCache(Backend):
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
         ttl_ms = self._ttl_ms(timeout)
         try:
-            steps = self._values.add(name, value, ttl_ms)
+            steps = self._acquiring(name, ttl_ms, self._values.add(name, value, ttl_ms))
             return self._run(name, steps, True, self._suppressed_add(name, ttl_ms), is_admission=True)
         except ClusterError as exc:
             if not self._ignores(exc):
@@ -59,7 +60,7 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         try:
-            steps = self._values.add(name, value, ttl_ms)
+            steps = self._acquiring(name, ttl_ms, self._values.add(name, value, ttl_ms))
             return await self._arun(name, steps, True, self._suppressed_add(name, ttl_ms), is_admission=True)
         except ClusterError as exc:
             if not self._ignores(exc):
@@ -83,6 +84,8 @@ class ClusterCache(Backend):
                 return default
             if near is not None:
                 near.record_read(name, raw)
+        if ADDS:
+            self._mark_as_value(name)
         if (value := self._values.decode_plain(raw)) is not MISSING:
             return value
         return self._run(name, self._values.resolve(name, raw, default), default)
@@ -104,6 +107,8 @@ class ClusterCache(Backend):
                 return default
             if near is not None:
                 near.record_read(name, raw)
+        if ADDS:
+            self._mark_as_value(name)
         if (value := self._values.decode_plain(raw)) is not MISSING:
             return value
         return await self._arun(name, self._values.resolve(name, raw, default), default)
@@ -127,6 +132,7 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         steps = self._values.set({name: value}, ttl_ms, tags, nx, xx)
+        steps = self._acquiring(name, ttl_ms, steps) if nx else self._overwriting((name,), steps)
         return self._run(name, steps, False, None if nx else self._suppressed_set((name,), ttl_ms))
 
     async def aset(
@@ -144,6 +150,7 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         steps = self._values.set({name: value}, ttl_ms, tags, nx, xx)
+        steps = self._acquiring(name, ttl_ms, steps) if nx else self._overwriting((name,), steps)
         return await self._arun(name, steps, False, None if nx else self._suppressed_set((name,), ttl_ms))
 
     def get_or_set(
@@ -162,9 +169,10 @@ class ClusterCache(Backend):
         if (value := self.get(key, MISSING, version)) is not MISSING:
             return value
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
+        self._mark_as_value(name)
         versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"") if tags else b""
         value = default() if callable(default) else default
-        if versions or not tags:  # not by `add`, whose failure marks the key as a lock
+        if versions or not tags:  # not by `add`, which marks the key as a lock
             self._run(name, self._values.add(name, value, ttl_ms, versions), False)
         return self.get(key, value, version)
 
@@ -181,6 +189,7 @@ class ClusterCache(Backend):
         if (value := await self.aget(key, MISSING, version)) is not MISSING:
             return value
         name, ttl_ms = self.make_and_validate_key(key, version=version), self._ttl_ms(timeout)
+        self._mark_as_value(name)
         versions = await self._arun(name, self._values.tag_versions(tags, ttl_ms), b"") if tags else b""
         value = default() if callable(default) else default
         if versions or not tags:
@@ -206,26 +215,32 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
-        return self._run(name, self._values.touch(name, ttl_ms), False, on_suppressed)
+        steps = self._renewing(name, ttl_ms, self._values.touch(name, ttl_ms))
+        return self._run(name, steps, False, on_suppressed)
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
-        return await self._arun(name, self._values.touch(name, ttl_ms), False, on_suppressed)
+        steps = self._renewing(name, ttl_ms, self._values.touch(name, ttl_ms))
+        return await self._arun(name, steps, False, on_suppressed)
 
     def delete(self, key: Any, version: int | None = None, prefix: str | None = None) -> bool:
         """Delete a key and return whether it existed. ``prefix`` replaces ``KEY_PREFIX``."""
         if prefix is not None:
             return self._with_prefix(prefix).delete(key, version)
         name = self.make_and_validate_key(key, version=version)
-        return self._run(name, self._values.delete_one(name), False, self._suppressed_deletion((name,)))
+        if ADDS and self._drops_deletion(name):
+            return False
+        steps = self._overwriting((name,), self._values.delete_one(name))
+        return self._run(name, steps, False, self._suppressed_deletion((name,)))
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        return await self._arun(
-            name, self._values.delete_one(name), False, self._suppressed_deletion((name,))
-        )
+        if ADDS and self._drops_deletion(name):
+            return False
+        steps = self._overwriting((name,), self._values.delete_one(name))
+        return await self._arun(name, steps, False, self._suppressed_deletion((name,)))
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
@@ -248,10 +263,12 @@ class ClusterCache(Backend):
     ) -> int:
         """Increment a 64-bit integer. A missing key raises ValueError, unless ``ignore_key_check`` is set."""
         name = self.make_and_validate_key(key, version=version)
+        self._mark_as_value(name)
         return self._run(name, self._values.increment(name, delta, ignore_key_check), delta)
 
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         name = self.make_and_validate_key(key, version=version)
+        self._mark_as_value(name)
         return await self._arun(name, self._values.increment(name, delta), delta)
 
     def set_many(
@@ -260,6 +277,7 @@ class ClusterCache(Backend):
         names, ttl_ms = self._make_full_keys(data, version), self._ttl_ms(timeout)
         done: dict[str, Any] = {}
         steps = self._values.set({name: data[key] for name, key in names.items()}, ttl_ms, done=done)
+        steps = self._overwriting(names, steps)
         is_stored = self._run("", steps, not self.enabled, self._suppressed_set(names, ttl_ms, done))
         return [] if is_stored else [key for name, key in names.items() if name not in done]
 
@@ -269,24 +287,29 @@ class ClusterCache(Backend):
         names, ttl_ms = self._make_full_keys(data, version), self._ttl_ms(timeout)
         done: dict[str, Any] = {}
         steps = self._values.set({name: data[key] for name, key in names.items()}, ttl_ms, done=done)
+        steps = self._overwriting(names, steps)
         is_stored = await self._arun("", steps, not self.enabled, self._suppressed_set(names, ttl_ms, done))
         return [] if is_stored else [key for name, key in names.items() if name not in done]
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> int | None:
         """Delete keys, and return how many existed. Without keys, return None, as Django requires."""
-        if not (names := self._make_full_keys(keys, version)):
+        if not (requested := self._make_full_keys(keys, version)):
             return None
+        if not (names := self._keys_to_delete(requested)):
+            return 0
         done: dict[str, Any] = {}
-        counts = self._run("", self._values.delete(names, done), [], self._suppressed_deletion(names, done))
+        steps = self._overwriting(names, self._values.delete(names, done))
+        counts = self._run("", steps, [], self._suppressed_deletion(names, done))
         return sum(counts or done.values())
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> int | None:
-        if not (names := self._make_full_keys(keys, version)):
+        if not (requested := self._make_full_keys(keys, version)):
             return None
+        if not (names := self._keys_to_delete(requested)):
+            return 0
         done: dict[str, Any] = {}
-        counts = await self._arun(
-            "", self._values.delete(names, done), [], self._suppressed_deletion(names, done)
-        )
+        steps = self._overwriting(names, self._values.delete(names, done))
+        counts = await self._arun("", steps, [], self._suppressed_deletion(names, done))
         return sum(counts or done.values())
 
     def clear(self) -> None:

@@ -22,7 +22,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError
 from pycluster.client.patterns import AsyncCache, AsyncWriteThrough, Cache, dropped_invalidations
-from pycluster.client.patterns.django import ClusterCache
+from pycluster.client.patterns.django import ClusterCache, add_locks
 from pycluster.client.patterns.steps import deletion_queue, deletion_replay
 from pycluster.client.patterns.steps.deletion_queue import DELETIONS, QUEUED, target_of
 from pycluster.client.patterns.steps.steps import Sleep
@@ -245,13 +245,69 @@ def test_replay_releases_no_lock(server, cache):
     assert dropped_invalidations() == drops + 2
 
 
-def test_successful_write_ends_the_effect_of_a_suppressed_add(server, cache, no_thread):
+@pytest.mark.parametrize(("elapsed_s", "holder"), [(59, None), (60, "theirs")])
+@pytest.mark.parametrize("release", ["delete", "adelete_many", "set", "expire at once"])
+@pytest.mark.parametrize(
+    "acquire",
+    [
+        lambda cache: cache.add("key", "ours", 60),
+        lambda cache: asyncio.run(cache.aadd("key", "ours", 60)),
+        lambda cache: cache.set("key", "ours", 60, nx=True),
+        lambda cache: cache.add("key", "ours", 30) and cache.touch("key", 60),
+    ],
+)
+def test_queued_release_lapses_with_the_ttl_of_its_lock(
+    server, cache, no_thread, monkeypatch, acquire, release, elapsed_s, holder
+):
+    now_ms = Mock(return_value=0)
+    monkeypatch.setattr(add_locks, "clock", Mock(monotonic_ms=now_ms))
+    assert cache.delete("key")
+    assert acquire(cache)
     with refusing_writes(server):
-        cache.add("key", 1)
-    cache.set("key", 2)
+        DELETING_CALLS[release](cache)
+    now_ms.return_value = elapsed_s * 1_000
+    if holder:
+        send_command(server.address, "SET", cache.make_key("key"), cache._values.encode(holder))
+    assert (cache.get("key"), len(QUEUED)) == (holder, 0)
+
+
+def test_failed_renewal_of_a_lock_that_was_never_held_deletes_nothing(server, cache, no_thread):
     with refusing_writes(server):
-        cache.delete("key")
-    assert cache.get("key") is None
+        cache.add("key", "ours"), cache.set("key", "ours"), cache.delete("key")
+    assert cache.get("key") == "old"
+
+
+@pytest.mark.parametrize("release", ["delete", "adelete", "delete_many", "adelete_many"])
+def test_only_the_first_delete_after_a_suppressed_add_is_dropped_after_recovery(server, cache, release):
+    drops = dropped_invalidations()
+    with refusing_writes(server):
+        assert cache.add("key", "ours")
+    assert not cache.add("key", "another thread's")
+    assert not DELETING_CALLS[release](cache)
+    assert (is_stored(server, cache), dropped_invalidations()) == (True, drops + 1)
+    assert DELETING_CALLS[release](cache)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+@pytest.mark.parametrize(
+    "use",
+    [
+        lambda cache: cache.set("count", 2),
+        lambda cache: cache.set_many({"count": 2}),
+        lambda cache: cache.get("count"),
+        lambda cache: asyncio.run(cache.aget("count")),
+        lambda cache: cache.get_or_set("count", 2),
+        lambda cache: cache.incr("count"),
+    ],
+)
+def test_cached_value_is_deleted_despite_a_suppressed_add(server, cache, no_thread, use, is_refused):
+    cache.set("count", 1)
+    with refusing_writes(server):
+        cache.add("count", 0), cache.add("count", 0)
+    use(cache)
+    with refusing_writes(server) if is_refused else contextlib.nullcontext():
+        cache.delete("count")
+    assert cache.get("count") is None
 
 
 def test_full_queue_raises_for_deletions_and_counts_writes(server, cache, no_thread, monkeypatch):
