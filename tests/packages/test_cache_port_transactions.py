@@ -66,6 +66,14 @@ def test_remedies_of_a_refused_transaction_work(client):
     assert client.pipeline().decr("{bank}a").incr("{bank}b").publish("changes", "a").execute() == [-1, 1, 0]
 
 
+@pytest.mark.parametrize("commands", ["JSON.MSET a $ 1 b $ {bad", "MULTI, JSON.MSET a $ 1 b $ {bad, EXEC"])
+def test_json_mset_across_slots_is_refused_and_writes_nothing(cache_port, client, commands):
+    with Wire(cache_port.port) as wire:
+        assert any(reply.startswith(b"-CROSSSLOT ") for reply in send(wire, commands))
+        assert client.dbsize() == 0
+        assert send(wire, "JSON.MSET {j}a $ 1 {j}b $ 2") == [b"+OK\r\n"]
+
+
 def test_batch_is_split(client):
     client.hset("hash", "field", 1)
     batch = client.pipeline().mset({"a": 1, "b": 2}).expire("a", 600).psetex("c", 600_000, 3).persist("c")
@@ -90,7 +98,7 @@ def test_batch_is_split(client):
         ("resetkeys ~b", "DEL a b"),
         ("resetkeys ~a %R~b", "UNLINK a b"),
         ("resetkeys ~a (+@all ~b)", "MSET a new b new"),
-        ("resetkeys ~a", "JSON.MSET a $ 1 document $ 1"),
+        ("resetkeys ~a", "MULTI, DEL a, JSON.MSET document $ 1, EXEC"),
         ("-sunionstore", "SUNIONSTORE a missing absent"),
         ("resetkeys ~a", "MULTI, SET a new, SET b new, EXEC"),
         ("resetkeys ~a", "MULTI, DEL a, GET b, EXEC"),
@@ -145,6 +153,7 @@ def test_per_shard_option_splits_any_transaction_until_it_is_removed(cache_port,
     cli.succeed("up", "--detach", "--cache-port", str(port))
     with connect(port, username=user, password="secret") as other:
         assert other.pipeline().decr("a").incr("b").publish("changes", "a").execute() == [-1, 1, 0]
+        assert other.execute_command("JSON.MSET", "{a}json", "$", 1, "{b}json", "$", 2)
         client.rpush("waiting", "job")
         with pytest.raises(redis.RedisError, match="takes elements from a list"):
             other.pipeline().lpop("waiting").sadd("running", "job").execute()

@@ -120,21 +120,27 @@ def test_noloop_omits_the_clients_own_writes(reader: Wire, writer: Wire, keys: l
         assert not reader.pushes
 
 
-@pytest.mark.parametrize("mode", ["", "BCAST"])
-def test_noloop_reports_an_eviction_during_the_clients_own_command(
-    cluster: ProxiedCluster, keys: list[str], mode: str
+@pytest.mark.parametrize("is_pipelined", [True, False])
+@pytest.mark.parametrize("mode", ["", "NOLOOP", "NOLOOP BCAST", "REDIRECT"])
+def test_eviction_caused_by_the_recipients_own_write_is_invalidated(
+    cluster: ProxiedCluster, keys: list[str], mode: str, is_pipelined: bool
 ) -> None:
     key = keys[0]
     port = cluster.primary_of(key).port
     with Wire(port, resp=3) as reader, Wire(port) as writer, connect(port) as node:
         assert call(writer, f"SET {key} 1 EX 1000") == OK
-        assert call(reader, f"CLIENT TRACKING on NOLOOP {mode}") == OK
-        assert call(reader, f"GET {key}") == b"$1\r\n1\r\n"
-        # Only the tracking client's write can evict the key.
+        tracker = reader
+        if mode == "REDIRECT":
+            tracker, mode = writer, f"REDIRECT {client_fields(reader)['id']}"
+        assert call(tracker, f"CLIENT TRACKING on {mode}") == OK
+        assert call(tracker, f"GET {key}") == b"$1\r\n1\r\n"
+        writes = [(b"SET", b"{%s}%d" % (key.encode(), n), bytes(10_000)) for n in range(300)]
+        # Only these writes can evict the key. Without a pipeline, the eviction runs between two commands.
         evicted = node.info("stats")["evicted_keys"]
         node.config_set("maxmemory-policy", "volatile-lru", "maxmemory", node.info()["used_memory"] + 500_000)
         try:
-            reader.exchange([(b"SET", b"{%s}%d" % (key.encode(), n), bytes(10_000)) for n in range(300)])
+            for pipeline in [writes] if is_pipelined else [[write] for write in writes]:
+                reader.exchange(pipeline)
             assert node.info("stats")["evicted_keys"] > evicted
         finally:
             node.config_set("maxmemory", 0)

@@ -324,6 +324,7 @@ impl Reactor {
             || !self.unread.is_empty()
             || core.server.scripting.scripts.is_busy()
             || core.server.clients.has_work()
+            || core.server.has_pending_pushes()
             || self.links.has_unread()
     }
 

@@ -35,7 +35,7 @@ impl Reactor {
             self.handle_timeouts(core);
         }
         self.serve_blocked(core);
-        core.server.broadcast_invalidations();
+        core.server.send_pending_invalidations();
         core.server.deliver_pending_pushes();
         self.process_acknowledgements(core);
         loop {

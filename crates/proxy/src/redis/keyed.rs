@@ -61,14 +61,23 @@ pub(super) struct Split {
 
 impl Split {
     /// Splits a command whose request policy is `multi_shard`, or its JSON counterpart. Returns `None` if the command is atomic.
-    pub(super) fn of(spec: &CommandSpec, args: Args<'_>) -> Option<Result<Self, CommandError>> {
+    pub(super) fn of(
+        backend: &Backend,
+        spec: &CommandSpec,
+        args: Args<'_>,
+    ) -> Option<Result<Self, CommandError>> {
         let [key_spec] = spec.key_specs else { return None };
         // MSETEX has the policy too, but its conditions apply to all keys together.
         let FindKeys::Range { last, step, .. } = key_spec.find else { return None };
         // The JSON commands have no tips, as in Redis: a client that followed them would lose the path.
         let merge = match spec.name {
             "json.mget" => None,
-            "json.mset" => Some(Merge::AllSucceeded),
+            // A value, a path or a stored key can fail a single part, so a cache port refuses this by default.
+            "json.mset"
+                if backend.options.purpose != Purpose::Cache || backend.options.splits_transactions =>
+            {
+                Some(Merge::AllSucceeded)
+            }
             _ if spec.tips.contains(&"request_policy:multi_shard") => Merge::from_policy(spec),
             _ => return None,
         };
@@ -240,8 +249,8 @@ fn push_split(
     {
         return Ok(());
     }
-    let split =
-        Split::of(spec, args).ok_or_else(|| refuse(client, backend, spec.name, CROSS_SLOT_ERROR))??;
+    let split = Split::of(backend, spec, args)
+        .ok_or_else(|| refuse(client, backend, spec.name, CROSS_SLOT_ERROR))??;
     let batch = &mut client.batch;
     let first = batch.operations.len();
     for keys in split.parts.values() {

@@ -166,7 +166,7 @@ pub(super) fn queue(
     if backend.options.purpose == Purpose::Cache {
         let watch = client.state_mut().watch;
         if placement.union(watched_placement(watch)) == Placement::Several
-            && (watch.is_some() || Split::of(spec, args).is_none())
+            && (watch.is_some() || Split::of(backend, spec, args).is_none())
         {
             return Err(refuse(client, backend, spec.name, CROSS_SLOT_ERROR));
         }
@@ -321,7 +321,8 @@ fn push_split(client: &mut Client, backend: &Backend, transaction: &Transaction)
             Placement::NoKeys => (vec![SLOT_COUNT], None),
             Placement::Slot(slot) => (vec![slot.get()], None),
             Placement::Several => {
-                let split = Split::of(spec, transaction.store.get(*stored)).ok_or(CROSS_SLOT_ERROR)??;
+                let split =
+                    Split::of(backend, spec, transaction.store.get(*stored)).ok_or(CROSS_SLOT_ERROR)??;
                 (split.parts.keys().copied().collect(), Some(split))
             }
         };

@@ -12,6 +12,8 @@ use super::{Admission, Admissions, BufferTotal, Client, ClientKey, Session, Sess
 #[derive(Debug, Default)]
 pub struct Clients {
     entries: Vec<Option<Box<Client>>>,
+    /// The client for which each entry is reserved.
+    reserved: Vec<Option<ClientKey>>,
     free: Vec<u32>,
     count: usize,
     admissions: Admissions,
@@ -47,10 +49,13 @@ impl Clients {
         self.count += 1;
         let index = self.free.pop().unwrap_or_else(|| {
             self.entries.push(None);
+            self.reserved.push(None);
             (self.entries.len() - 1) as u32
         });
         self.admissions.insert(index);
-        ClientKey { index, generation: id as u32 }
+        let key = ClientKey { index, generation: id as u32 };
+        self.reserved[index as usize] = Some(key);
+        key
     }
 
     /// Returns the number of connections of each kind.
@@ -97,7 +102,13 @@ impl Clients {
     pub fn release(&mut self, key: ClientKey) {
         self.count -= 1;
         self.admissions.remove(key.index);
+        self.reserved[key.index as usize] = None;
         self.free.push(key.index);
+    }
+
+    /// Returns whether a client is connected, but has been taken out of the table.
+    pub(crate) fn is_checked_out(&self, key: ClientKey) -> bool {
+        self.get(key).is_none() && self.reserved.get(key.index as usize) == Some(&Some(key))
     }
 
     /// Returns a client, unless it is the running one.

@@ -2,6 +2,25 @@
 
 use pycluster_resp::{Protocol, Push};
 
+use crate::clients::TrackingId;
+
+/// An invalidation that waits until its recipient is back in the client table.
+#[derive(Debug)]
+pub(crate) struct PostponedInvalidation {
+    pub id: TrackingId,
+    keys: Option<Vec<Box<[u8]>>>,
+}
+
+impl PostponedInvalidation {
+    pub(crate) fn new(id: TrackingId, message: &InvalidationMessage<'_>) -> Self {
+        Self { id, keys: message.keys.as_ref().map(|keys| keys.iter().map(|key| Box::from(*key)).collect()) }
+    }
+
+    pub(crate) fn message(&self) -> InvalidationMessage<'_> {
+        InvalidationMessage::new(self.keys.as_ref().map(|keys| keys.iter().map(|key| &**key).collect()))
+    }
+}
+
 /// An invalidation message for the given keys, or for all keys if there is no list.
 #[derive(Debug)]
 pub(crate) struct InvalidationMessage<'k> {

@@ -14,7 +14,7 @@ mod recipients;
 use crate::clients::{ClientTracking, Redirection, TrackingId, TrackingMode};
 
 pub(crate) use broadcast::PrefixInvalidation;
-pub(crate) use message::InvalidationMessage;
+pub(crate) use message::{InvalidationMessage, PostponedInvalidation};
 pub(crate) use readers::Readers;
 pub(crate) use recipients::Recipient;
 
@@ -76,6 +76,8 @@ pub struct Tracking {
     items: usize,
     /// The BCAST prefixes.
     pub prefixes: Prefixes,
+    /// The invalidations to send at the end of the batch, because their recipients were checked out.
+    pub(crate) postponed: Vec<PostponedInvalidation>,
     writer: Option<RunningClient>,
     /// Whether any redirection has ever broken. This is rare, so the flag usually saves a lookup.
     has_broken: bool,
@@ -108,6 +110,12 @@ impl Tracking {
     #[inline]
     pub fn is_active(&self) -> bool {
         !self.trackers.is_empty()
+    }
+
+    /// Returns whether any invalidation waits for the end of the batch.
+    #[inline]
+    pub(crate) fn has_pending(&self) -> bool {
+        self.prefixes.has_pending || !self.postponed.is_empty()
     }
 
     /// Returns whether a change to `key` may need an invalidation.

@@ -10,6 +10,9 @@ use crate::clients::{ClientKey, Clients, Redirection, Session, SessionFlags, Tra
 pub(crate) enum Recipient {
     /// No message is sent: NOLOOP applies, or the connection cannot receive push messages.
     Skip,
+    /// The tracking client or its redirect target is out of the client table between two commands, as during the
+    /// eviction that follows a read from its socket. Its protocol is unknown until it is back.
+    CheckedOut,
     /// Send the message to this client in this protocol.
     Client(ClientKey, Protocol),
     /// The redirect target `target_id` has disconnected, so notify the tracking `client` instead.
@@ -27,6 +30,11 @@ impl Tracking {
         let Some(tracker) = self.trackers.get(&id).copied() else { return Recipient::Skip };
         if tracker.no_loop && writer == Some(id) {
             return Recipient::Skip;
+        }
+        let is_checked_out =
+            |key| clients.is_checked_out(key) && self.writer.is_none_or(|running| running.client != key);
+        if is_checked_out(tracker.client) || tracker.redirection.is_some_and(|to| is_checked_out(to.client)) {
+            return Recipient::CheckedOut;
         }
         let is_resp3 = |push_state: Option<(Protocol, bool)>| {
             push_state.is_some_and(|(protocol, _)| protocol == Protocol::Resp3)

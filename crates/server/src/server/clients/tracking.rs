@@ -7,7 +7,10 @@ use pycluster_store::keyspace::{HashedKey, Keyspace};
 use crate::clients::{ClientTracking, Session, SessionFlags, TrackingId};
 use crate::cluster::ownership::Topology;
 use crate::server::Server;
-use crate::tracking::{EVICTIONS_PER_STEP_MAX, InvalidationMessage, PrefixInvalidation, Readers, Recipient};
+use crate::tracking::{
+    EVICTIONS_PER_STEP_MAX, InvalidationMessage, PostponedInvalidation, PrefixInvalidation, Readers,
+    Recipient,
+};
 
 impl Server {
     /// Enables tracking for a client, or updates its options.
@@ -62,11 +65,25 @@ impl Server {
         }
     }
 
-    /// Sends the pending invalidations to BCAST clients.
+    /// Sends the postponed invalidations, and the pending ones of BCAST clients.
     #[inline]
-    pub fn broadcast_invalidations(&mut self) {
-        if self.tracking.prefixes.has_pending {
+    pub fn send_pending_invalidations(&mut self) {
+        if self.tracking.has_pending() {
+            self.send_postponed_invalidations();
             self.send_prefix_invalidations();
+        }
+    }
+
+    /// Returns whether an invalidation or another push message waits for the end of a batch.
+    #[inline]
+    pub fn has_pending_pushes(&self) -> bool {
+        self.tracking.has_pending() || self.pubsub.has_pending_pushes()
+    }
+
+    #[cold]
+    fn send_postponed_invalidations(&mut self) {
+        for postponed in std::mem::take(&mut self.tracking.postponed) {
+            self.send_invalidation(postponed.id, &mut postponed.message(), None);
         }
     }
 
@@ -144,6 +161,7 @@ impl Server {
     ) {
         match self.tracking.recipient(&mut self.clients, id, author) {
             Recipient::Skip => {}
+            Recipient::CheckedOut => self.tracking.postponed.push(PostponedInvalidation::new(id, message)),
             Recipient::Client(client, protocol) => self.send_push(client, message.encoded_for(protocol)),
             Recipient::BrokenRedirect { target_id, client } => {
                 self.send_push(client, &Push::broken_redirection(target_id));
