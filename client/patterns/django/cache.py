@@ -21,6 +21,7 @@ from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.outages import InOutage
 from pycluster.client.patterns.values.parts import is_part_key
+from pycluster.client.routing.outages import assess_failure
 lazy from pycluster.client.patterns.cache.policy import PolicySettings
 lazy from pycluster.client.patterns.django.cached import DjangoCached
 lazy from pycluster.client.patterns.django.lock import AsyncCacheLock, CacheLock
@@ -29,6 +30,16 @@ lazy from pycluster.client.patterns.steps.durations import Duration
 
 CLEAR_TAG: Final = "django.clear"
 """A tag of all cached results if ``clear()`` cannot recognise the keys that KEY_FUNCTION returns."""
+
+
+def _is_only_copy_of_session(key: object) -> bool:
+    """Return whether a key belongs to Django's ``cache`` session engine, and not to ``cached_db``.
+
+    That engine forgets a session whose read has failed, so a logout would delete nothing, and the old cookie
+    would be valid after the outage. A failed read therefore deletes the session.
+    """
+    prefix = "django.contrib.sessions.cache"
+    return type(key) is str and key.startswith(prefix) and not key.startswith("d_db", len(prefix))
 
 
 class ClusterCache(Backend):
@@ -80,7 +91,14 @@ class ClusterCache(Backend):
                 raw = driver.send(("GET", name), self._ignore_exceptions)
             except WrongTypeError as exc:
                 raw = exc
+            except ClusterError as exc:
+                if _is_only_copy_of_session(key) and assess_failure(exc).falls_back:
+                    self._suppressed_set([name], None)(driver.client, exc)
+                raise
             if raw is None:
+                if self._ignore_exceptions and _is_only_copy_of_session(key):
+                    steps = self._values.delete_outdated([name])
+                    self._run(name, steps, None, self._suppressed_set([name], None))
                 return default
             if near is not None:
                 near.record_read(name, raw)
@@ -103,7 +121,14 @@ class ClusterCache(Backend):
                 raw = await driver.send(("GET", name), self._ignore_exceptions)
             except WrongTypeError as exc:
                 raw = exc
+            except ClusterError as exc:
+                if _is_only_copy_of_session(key) and assess_failure(exc).falls_back:
+                    self._suppressed_set([name], None)(driver.client, exc)
+                raise
             if raw is None:
+                if self._ignore_exceptions and _is_only_copy_of_session(key):
+                    steps = self._values.delete_outdated([name])
+                    await self._arun(name, steps, None, self._suppressed_set([name], None))
                 return default
             if near is not None:
                 near.record_read(name, raw)

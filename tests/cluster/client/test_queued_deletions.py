@@ -227,6 +227,26 @@ def test_logout_during_an_outage_ends_the_session(server, cache):
         wait_until(lambda: not send_command(server.address, "EXISTS", name), "the replay")
 
 
+@pytest.mark.parametrize("options", [LENIENT, {}])
+@pytest.mark.parametrize("load", [SessionStore.load, lambda session: asyncio.run(session.aload())])
+def test_session_that_django_forgets_after_a_failed_read_is_deleted(server, options, load):
+    settings = {"BACKEND": BACKEND, "LOCATION": url(server.address)}
+    with override_settings(
+        CACHES={"default": {**settings, "OPTIONS": {"client_name": uuid.uuid4().hex, **options}}}
+    ):
+        session = SessionStore()
+        session["user"] = 7
+        session.save()
+        name = f":1:{session.cache_key}"
+        send_command(server.address, "CONFIG", "SET", "replica-serve-stale-data", "no")
+        send_command(server.address, "REPLICAOF", "127.0.0.1", 0)
+        try:
+            assert load(SessionStore(session.session_key)) == {}
+        finally:
+            send_command(server.address, "REPLICAOF", "NO", "ONE")
+        wait_until(lambda: not send_command(server.address, "EXISTS", name), "the replay")
+
+
 def test_conditional_writes_are_not_queued(server, cache, no_thread):
     cache.set("count", 1)
     with refusing_writes(server):
