@@ -116,7 +116,7 @@ class UserRestorer:
         directory = self._cluster_without_acl_file()
         target = TargetUsers(
             defined=defined_users(existing),
-            settings=directory and load_cluster_map(directory).settings,
+            settings=load_cluster_map(directory).settings if directory else None,
             former=_former_users(directory) if directory else (),
             accepts_users=is_new or self._plan.settings,
             accepts_default_user=is_new and not self._plan.is_port_restore,

@@ -75,7 +75,8 @@ def test_restarted_primary_is_promoted_if_there_is_no_replica():
     world.exit_node(0)
     world.advance(10_000)
     assert world.shard().primary == incarnation_of(0)
-    world.start(0, run=2)
+    # An empty primary would wait for the files of the replica that has not started.
+    world.start(0, run=2, keys_count=1_000, offset=99)
     assert world.shard().primary == incarnation_of(0, 2)
 
 
