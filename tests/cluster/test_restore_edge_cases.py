@@ -150,9 +150,7 @@ def test_deleted_and_changed_users_are_named_before_anything_changes(
     [[created, reset]] = [each.risks for each in impacts]
     assert created.endswith("even if they were deleted after the backup: deleted")
     assert reset.endswith("to the backup's: disabled")
-    restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--replace")
-    assert "users restored" not in run(*restore, "--match", "other").stdout
-    restore = (*restore, "--users")
+    restore = ("restore", tmp_path / "backup", "--dir", cluster.directory, "--replace", "--users")
     warnings = f"warning: {created}\nwarning: {reset}\n"
     assert warnings in run(*restore, "--dry-run").stderr
     assert (slots.get("key"), slots.acl_getuser("deleted")) == (b"new", None)

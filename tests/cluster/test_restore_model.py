@@ -30,6 +30,7 @@ from pycluster.transfer.search.steps import run_blocking
 
 LOST_SLOTS = range(4_000, 12_001)
 MODES = (
+    "--missing --users",
     "",
     "--settings",
     "--missing",
@@ -98,10 +99,10 @@ def predict(saved: State, target: State, options: list[str]) -> State:
         if not (patterns or is_partial):
             functions: list[Mapping[str, str]] = [merge(each, new.functions[0]) for each in old.functions]
             data[port] = DataSet(data[port].keys, functions, merge(old.indexes, new.indexes))
-    users = merge(target.users, saved.users) if 0 in ports else {**saved.users, **target.users}
     return State(
         data,
-        target.users if patterns or lost_slots or lost_ports else users,
+        # The target has deleted each user of the backup that it lacks.
+        {**target.users, **saved.users} if "--users" in options else target.users,
         saved.hz if "--settings" in options else target.hz,
     )
 

@@ -18,7 +18,7 @@ def test_revoked_access_returns_only_on_request(command_line: CommandLine, tmp_p
         accepted = set()
         for each in ("omitted:a", "rotated:old", "rotated:new", "deleted:b"):
             name, password = each.split(":")
-            with redis.Redis(port=port, username=name, password=password, retry=None) as client:
+            with redis.Redis(port=port, username=name, password=password) as client:
                 try:
                     client.ping()
                 except redis.AuthenticationError:

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing, contextmanager
+from typing import Any
 
 import bullmq
 import pytest
@@ -24,7 +25,7 @@ def bullmq_worker(url):
         assert await done.get() == number
 
     with asyncio.Runner() as runner:
-        done = asyncio.Queue()
+        done = asyncio.Queue[Any]()
         queue, worker = runner.run(start())
         yield lambda number: runner.run(asyncio.wait_for(step(number), WAIT_TIMEOUT_S))
         runner.run(worker.close())

@@ -68,7 +68,7 @@ def test_pattern_example_runs(
     address = pycluster_cluster.address if "PenetrationGuard" in example else scripted
     names = run(example, {7000: address[1]})
     if "database" in names:
-        assert names["database"].execute("SELECT * FROM users").fetchall() == [("user:7", "Barbara")]
+        assert names["database"].execute("SELECT id, name FROM users").fetchall() == [("user:7", "Barbara")]
 
 
 @pytest.mark.extended
