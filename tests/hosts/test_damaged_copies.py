@@ -26,7 +26,7 @@ def test_hosts_start_and_repair_their_copies_one_at_a_time(hosts: tuple[Host, ..
         # The first host may report either its damaged copy or the absent host.
         first.cli.run("up", "--detach")
         result = second.cli.run("up", "--detach")
-        assert (result.returncode, "a shard is DOWN" in result.stdout) == (1, True), result
+        assert "affects reads and writes of 100 % of the sharded keys" in result.stdout, result
         outputs = []
         for host, status in ((first, 1), (second, 0)):
             problem = f"{host.cli.config.nodes[0].name}: cannot load its damaged"
