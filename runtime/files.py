@@ -4,6 +4,7 @@ import contextlib
 import errno
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 lazy import tempfile
 
@@ -41,9 +42,9 @@ def copy_owner(source: Path, descriptor: int) -> None:
                 os.fchown(descriptor, status.st_uid, status.st_gid)
 
 
-def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:
+def replace_file(path: Path, data: bytes | Callable[[int], bytes], *, mode: int | None = None) -> None:
     """Atomically replace a file's contents with ``data``. After a crash, it has either the old or the new
-    contents.
+    contents. If ``data`` is a function, it takes the new file's descriptor and returns the contents.
 
     Only one process at a time may replace a given file: the temporary file has a fixed name, so that
     leftovers from a crash are overwritten. ``mode`` sets the new file's permissions; None uses the umask.
@@ -59,7 +60,7 @@ def replace_file(path: Path, data: bytes, *, mode: int | None = None) -> None:
             if mode is not None:
                 os.fchmod(file.fileno(), mode)
             copy_owner(path, descriptor)
-            file.write(data)
+            file.write(data(descriptor) if callable(data) else data)
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(path)

@@ -6,7 +6,7 @@ before the failover. The next bus would otherwise assume a crash, and could prom
 After a full stop, the nodes are compared by their files instead. The position is then saved under another
 name. It is used if the node fails to start, and to record in the history whether the start lost writes.
 
-A file names the inode of its folder, which reveals that the cluster directory was put back from a copy.
+A file names its own inode, which reveals that it was put back from a copy, even over a newer file.
 """
 
 import errno
@@ -35,7 +35,7 @@ def save_final_position(directory: Path, position: FinalPosition, *, is_full_sto
     path = _path(directory, position.incarnation.node_id, is_full_stop)
     try:
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        replace_file(path, json.dumps({**to_plain(position), "folder": _identify(path.parent)}).encode())
+        replace_file(path, lambda file: json.dumps({**to_plain(position), "inode": _identify(file)}).encode())
     except OSError as exc:
         log.warning("cannot save the final replication position: %s", exc)
 
@@ -46,8 +46,11 @@ def load_final_position(
     """Read a node's file. Return None if it is missing or unreadable."""
     path = _path(directory, node_id, is_full_stop)
     try:
-        position = from_plain(FinalPosition, plain := json.loads(path.read_bytes()), "position")
-        return attrs.evolve(position, is_copied=plain.get("folder") not in (None, _identify(path.parent)))
+        with path.open("rb") as file:
+            position = from_plain(FinalPosition, plain := json.load(file), "position")
+            return attrs.evolve(
+                position, is_copied=plain.get("inode") not in (None, _identify(file.fileno()))
+            )
     except FileNotFoundError:
         return None
     except (OSError, ValueError, MessageError) as exc:
@@ -61,19 +64,15 @@ def delete_final_positions(directory: Path, node_id: NodeId) -> None:
         _path(directory, node_id, is_full_stop).unlink(missing_ok=True)
 
 
-def _identify(folder: Path) -> str:
-    """Return the inode number of a folder, with its generation if the file system has one."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _identify(descriptor: int) -> str:
+    """Return the inode number of a file, with its generation if the file system has one."""
     try:
-        try:
-            generation = fcntl.ioctl(descriptor, _FS_IOC_GETVERSION, bytes(8)).hex()
-        except OSError as exc:
-            if exc.errno not in (errno.ENOTTY, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EACCES):
-                raise
-            generation = ""
-        return f"{os.fstat(descriptor).st_ino}:{generation}"
-    finally:
-        os.close(descriptor)
+        generation = fcntl.ioctl(descriptor, _FS_IOC_GETVERSION, bytes(8)).hex()
+    except OSError as exc:
+        if exc.errno not in (errno.ENOTTY, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EACCES):
+            raise
+        generation = ""
+    return f"{os.fstat(descriptor).st_ino}:{generation}"
 
 
 def _path(directory: Path, node_id: NodeId, is_full_stop: bool) -> Path:

@@ -21,3 +21,12 @@ def test_copied_directory_is_detected_but_a_renamed_one_is_not(tmp_path: Path) -
     copy = shutil.copytree(original, tmp_path / "copy")
     assert load_final_position(copy, NODE_ID) == attrs.evolve(POSITION, is_copied=True)
     assert load_final_position(original.rename(tmp_path / "renamed"), NODE_ID) == POSITION
+
+
+def test_copy_over_the_existing_directory_is_detected(tmp_path: Path) -> None:
+    (original := tmp_path / "original").mkdir()
+    save_final_position(original, POSITION)
+    copy = shutil.copytree(original, tmp_path / "copy")
+    save_final_position(original, attrs.evolve(POSITION, offset=9))
+    shutil.copytree(copy, original, dirs_exist_ok=True)
+    assert load_final_position(original, NODE_ID) == attrs.evolve(POSITION, is_copied=True)
