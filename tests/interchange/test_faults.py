@@ -216,6 +216,8 @@ def test_write_beyond_the_allocated_space_is_answered_only_once_it_fits(
                 assert writer.frames(1)[0].raw == b":7\r\n"
             server.process.kill()
             server.process.wait()
+        # On a full disk, the restarted server would answer PING with MISCONF.
+        (small_disk / "filler").unlink()
         with start_with_aof(start_subject, tmp_path, **options) as restarted, restarted.connect() as wire:
             assert wire.call(b"GET", b"small").raw == b"$1\r\n1\r\n"
 

@@ -135,8 +135,9 @@ def test_reads_move_to_the_new_primary_after_one_timeout(backend: str) -> None:
             results = await _gather(*gets, *writes)
             assert results[:50] == [b"2"] * 50
             kinds = [type(error) for error in results[50:]]
-            assert kinds.count(DeadlineExceededError) == 1
-            assert kinds.count(ConnectionLostError) == 49
+            # The first timeout closes the connection. If it is a read's, that read is retried.
+            assert (timeouts := kinds.count(DeadlineExceededError)) <= 1
+            assert kinds.count(ConnectionLostError) == 50 - timeouts
             assert await client.incr("foo") == 2
 
     with (
