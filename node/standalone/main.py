@@ -78,7 +78,7 @@ def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     listen_unix(engine)
     if spec.settings_file is not None:
         spec.settings_file.record_startup_adjustments(current_settings(engine))
-    _lock_directory(engine, saves_by_default=spec.saves_by_default)
+    _lock_data_files(engine, port or tls_port, saves_by_default=spec.saves_by_default)
     if Path(engine.config_get("dbfilename")["dbfilename"] + ".value-compression").exists():
         # Release 0.5.0 recorded the setting in this marker file.
         engine.assume_compressed_files()
@@ -86,21 +86,29 @@ def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     return ListeningNode(spec, engine, port or tls_port)
 
 
-def _lock_directory(engine: Engine, *, saves_by_default: bool) -> None:
-    """Lock the directory. If that is not possible and saving is only a default, disable saving instead.
+def _lock_data_files(engine: Engine, port: int, *, saves_by_default: bool) -> None:
+    """Lock the data files. A node that saves only by default can share its directory with other nodes.
 
-    Raises `DirectoryLockedError` if the directory is locked and persistence was requested.
+    Raises `DirectoryLockedError` if another node has locked the files that this node was told to use.
     """
-    if engine.config_get("save")["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
+    settings = engine.config_get("*")
+    if settings["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
         # If saving were enabled but impossible, the node would refuse to shut down.
         consequence = "saving is disabled" if saves_by_default else "saves will fail"
         log.warning("%s is not writable, so %s; set `dir` to use another directory", Path.cwd(), consequence)
         if saves_by_default:
             engine.config_set({"save": ""})
-    try:
+    if not saves_by_default or settings["appendonly"] == "yes":
         engine.lock_directory()
-    except DirectoryLockedError as exc:
-        if not saves_by_default or engine.config_get("appendonly")["appendonly"] == "yes":
-            raise
-        log.warning("%s; saving is disabled on this node", exc)
-        engine.config_set({"save": ""})
+        return
+    shared = Path(settings["dbfilename"])
+    own = shared.with_stem(f"{shared.stem}-{port or Path(settings['unixsocket']).name}")
+    # A node that has its own snapshot keeps it, in whichever order the nodes start the next time.
+    if not own.exists():
+        try:
+            engine.lock_directory()
+        except DirectoryLockedError:
+            log.info("another node uses %s, so this node saves to %s", shared, own)
+        else:
+            return
+    engine.lock_directory(dbfilename=str(own))

@@ -4,7 +4,7 @@ import json
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -23,13 +23,13 @@ pytestmark = pytest.mark.extended
 
 
 @contextmanager
-def _node(*args: str) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
-    port = find_free_port_range(1)
+def _node(*args: str, port: int = 0) -> Iterator[tuple[subprocess.Popen[str], redis.Redis]]:
+    port = port or find_free_port_range(1)
     command = [*pycluster(), "node", "--port", str(port), *args]
     with running(command, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None
         # The node logs a line once it is listening.
-        assert "listening" in process.stderr.readline()
+        assert any("listening" in line for line in process.stderr)
         with redis.Redis(port=port, decode_responses=True) as client:
             yield process, client
 
@@ -166,17 +166,26 @@ def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
             assert f"another node runs in {tmp_path}" in done.stderr
         # This node was given no persistence options, so it may share the directory.
         with _node("--dir", str(tmp_path)) as (_, other):
-            assert other.config_get("save") == {"save": ""}
             with pytest.raises(redis.ResponseError, match="Unable to turn on AOF"):
                 other.config_set("appendonly", "yes")
-            with pytest.raises(redis.ResponseError):
-                other.bgsave()
+            assert other.config_get("dbfilename") != client.config_get("dbfilename")
         assert client.set("key", "value")
         # The directory lock is released when the process dies.
         process.kill()
         process.wait()
     with _node("--dir", str(tmp_path), "--appendonly", "yes") as (_, client):
         assert client.get("key") == "value"
+
+
+def test_nodes_that_share_a_directory_keep_their_own_data_in_any_start_order(tmp_path: Path) -> None:
+    first = find_free_port_range(2)
+    for ports, is_restart in (((first, first + 1), False), ((first + 1, first), True)):
+        with ExitStack() as stack:
+            nodes = {port: stack.enter_context(_node("--dir", str(tmp_path), port=port)) for port in ports}
+            for port, (process, client) in nodes.items():
+                assert client.set("port", port, get=True) == (str(port) if is_restart else None)
+                process.terminate()
+                assert process.wait(COMMAND_TIMEOUT_S) == 0
 
 
 @pytest.mark.parametrize(

@@ -273,12 +273,16 @@ impl Engine {
         Ok(self.reactor.resume(&mut self.core, key)?)
     }
 
-    /// Locks the data directory, if the settings enable the AOF or save points.
+    /// Locks the data directory, if the settings enable the AOF or save points. `dbfilename` first replaces
+    /// that protected setting.
     ///
     /// # Errors
     /// Another node holds the lock.
-    pub fn lock_directory(&mut self) -> Result<(), DirectoryLockedError> {
+    pub fn lock_directory(&mut self, dbfilename: Option<String>) -> Result<(), DirectoryLockedError> {
         let Server { config, persistence, .. } = &mut self.core.server;
+        if let Some(name) = dbfilename {
+            config.dbfilename = name;
+        }
         let locks = &mut persistence.file_locks;
         if config.aof.enabled {
             locks.lock_aof(config)?;

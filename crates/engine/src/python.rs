@@ -75,8 +75,11 @@ impl Engine {
         Ok(Self(Mutex::new(engine)))
     }
 
-    fn lock_directory(&mut self) -> PyResult<()> {
-        self.core().lock_directory().map_err(|taken| DirectoryLockedError::new_err(taken.to_string()))
+    #[pyo3(signature = (*, dbfilename = None))]
+    fn lock_directory(&mut self, dbfilename: Option<String>) -> PyResult<()> {
+        self.core()
+            .lock_directory(dbfilename)
+            .map_err(|taken| DirectoryLockedError::new_err(taken.to_string()))
     }
 
     fn stored_aof<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
