@@ -10,6 +10,8 @@ lazy import tempfile
 
 GROUP_OTHER_BITS = 0o077
 """The permission bits for group and others."""
+TRIAL_PREFIX = ".trial-"
+"""The prefix of the temporary entries that test a file system."""
 
 
 def set_private_umask() -> None:
@@ -29,7 +31,8 @@ def make_private(path: Path) -> None:
 
 def owner_of_new_files(directory: Path) -> int:
     """Return the uid that this process's files get, which a network file system may map. Raises OSError."""
-    with tempfile.TemporaryFile(dir=directory) as file:
+    # The file keeps its name until it is closed: SMB and FUSE may be unable to `fstat` a deleted file.
+    with tempfile.NamedTemporaryFile(prefix=TRIAL_PREFIX, dir=directory) as file:
         return os.fstat(file.fileno()).st_uid
 
 
@@ -78,7 +81,7 @@ def sync_directory(path: Path) -> None:
         os.fsync(descriptor)
     except OSError as exc:
         # Some file systems do not support fsync on directories and persist the entries themselves.
-        if exc.errno not in (errno.EINVAL, errno.EBADF):
+        if exc.errno not in (errno.EINVAL, errno.EBADF, errno.EOPNOTSUPP, errno.ENOSYS):
             raise
     finally:
         os.close(descriptor)

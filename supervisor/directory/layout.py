@@ -28,7 +28,7 @@ import attrs
 
 from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.runtime import clock
-from pycluster.runtime.files import make_private, replace_file
+from pycluster.runtime.files import TRIAL_PREFIX, make_private, replace_file
 from pycluster.runtime.member_login import secrets_of
 from pycluster.runtime.own_tls_files import FOLDER_NAME
 from pycluster.runtime.sockets.shared_sockets import OFFER_SOCKET_GLOB
@@ -42,8 +42,6 @@ SOCKET_PATH_BYTES_MAX = 107
 BUS_PID_NAME = "bus.pid"
 VOLUME_ENTRY_NAME = "lost+found"
 """The entry that an empty volume can have."""
-TRIAL_PREFIX = ".trial-"
-"""The prefix of the temporary entries with which `up` tests the file system."""
 _LONGEST_SOCKET_NAME = "supervisor.sock"
 # A failed first start leaves these files behind; the directory still counts as empty.
 _FAILED_START_LEFTOVERS = frozenset(

@@ -1,21 +1,31 @@
-"""Locks and removes backup folders safely in a directory that other users and other hosts can write to."""
+"""Locks, renames and removes backup folders in a directory that other users and other hosts can write to.
+
+The directory may be on NFS, SMB or FUSE. SMB cannot rename a folder that contains an open file, and none of
+them can remove such a folder. Hard links, symlinks and changes of mode may be unsupported, and are not used.
+"""
 
 import errno
 import fcntl
 import os
 import shutil
 import stat
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from pycluster.runtime.files import owner_of_new_files
+from pycluster.runtime.files import TRIAL_PREFIX, owner_of_new_files
 
 LOCK_FILE_NAME = "backup.lock"
 """The lock file inside a backup folder that is being written or deleted."""
-_METADATA_FILES = ("backup.json", "SHA256SUMS", LOCK_FILE_NAME)
-_NFS_DELETED_PREFIX = ".nfs"
-"""NFS gives a deleted file such a name until it is closed, or permanently if the client crashes."""
+STAGING_NAME = "files"
+"""The subfolder of a partial folder that becomes the backup. The open lock file is not beneath it."""
+RETRY_DELAYS_S = (0.01, 0.1, 0.5, 1.5)
+"""A file server learns of a closed file with a delay, and its virus scanner briefly opens each new file."""
+_METADATA_NAMES = ("backup.json", "SHA256SUMS", LOCK_FILE_NAME, STAGING_NAME)
+_DELETED_PREFIXES = (".nfs", ".fuse_hidden", ".__smb")
+"""A deleted file has such a name until it is closed, or permanently if the client crashes."""
+_UNSUPPORTED = (errno.ENOSYS, errno.EOPNOTSUPP)
 
 
 class ForeignDirectoryError(OSError):
@@ -41,7 +51,7 @@ class LockedDirectory(AbstractContextManager["LockedDirectory"]):
             _check_directory(path, os.fstat(self.descriptor))
             self._lock.enter_context(_lock_file(path / LOCK_FILE_NAME, self.descriptor))
             if not self.is_at_path():
-                # The previous lock holder has just renamed it.
+                # The previous lock holder has just renamed or removed it.
                 raise BlockingIOError
         except BaseException:
             self.__exit__()
@@ -60,15 +70,14 @@ class LockedDirectory(AbstractContextManager["LockedDirectory"]):
         except FileNotFoundError:
             return False
 
-    def rename(self, path: Path) -> None:
-        """Rename the directory to `path`."""
-        self._path = self._path.rename(path)
-
     def check_only_backup_files(self) -> None:
         """Raise `ForeignDirectoryError` if the directory has an entry that no backup writes."""
         for name in os.listdir(self.descriptor):  # noqa: PTH208
-            if not (name in _METADATA_FILES or name.endswith(".rdb") or name.startswith(_NFS_DELETED_PREFIX)):
+            if not _is_backup_file(name):
                 raise ForeignDirectoryError(f"{self._path} contains {name!r}, which is not part of a backup")
+        for path in (self._path / STAGING_NAME).glob("*"):
+            if path.name == STAGING_NAME or not _is_backup_file(path.name):
+                raise ForeignDirectoryError(f"{path} is not part of a backup")
 
     def remove(self) -> None:
         """Delete the directory with its contents, without following symlinks, and release the lock."""
@@ -77,9 +86,28 @@ class LockedDirectory(AbstractContextManager["LockedDirectory"]):
                 shutil.rmtree(entry.name, dir_fd=self.descriptor)
             elif entry.name != LOCK_FILE_NAME:
                 os.unlink(entry.name, dir_fd=self.descriptor)
-        # NFS cannot remove a directory while a file in it is open.
         self._lock.close()
-        self._path.rmdir()
+        _retry_while_in_use(self._remove_unless_replaced, errno.ENOTEMPTY)
+
+    def _remove_unless_replaced(self) -> None:
+        # Without the lock, another backup may have removed the directory and created its own.
+        if self.is_at_path():
+            self._path.rmdir()
+
+
+def rename(source: Path, target: Path, *, source_directory: int | None = None) -> None:
+    """Rename a file or folder that this process does not have open. Raises `OSError`."""
+    try:
+        _retry_while_in_use(lambda: os.rename(source, target, src_dir_fd=source_directory), errno.EACCES)
+    except OSError as exc:
+        # gcsfuse reports EMFILE for a folder with more files than its `--rename-dir-limit`.
+        if exc.errno not in (*_UNSUPPORTED, errno.EXDEV, errno.EMFILE):
+            raise
+        reason = (
+            f"its file system refuses a rename ({exc.strerror}); enable renames on the mount, or write a "
+            "single file with `backup - > FILE`"
+        )
+        raise OSError(errno.EOPNOTSUPP, reason, str(target.parent)) from exc
 
 
 @contextmanager
@@ -115,17 +143,16 @@ def _lock_file(path: Path, directory: int) -> Iterator[None]:
 
     Linux's NFS client sends a lock to the server only if it is on a regular file that is open for writing.
     """
-    descriptor = os.open(path.name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=directory)
-    try:
+    with ExitStack() as stack:
         try:
+            # SMB reports ENOENT or EBUSY for a deleted file that is still open.
+            descriptor = os.open(path.name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=directory)
+            stack.callback(os.close, descriptor)
             _check_owner(path, os.fstat(descriptor))
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            _lock(path, descriptor)
             is_current = os.path.samestat(os.fstat(descriptor), os.lstat(path.name, dir_fd=directory))
         except OSError as exc:
-            if exc.errno == errno.ENOLCK:
-                reason = "its file system does not support locks; enable locking on the mount and its server"
-                raise OSError(errno.ENOLCK, reason, str(path.parent)) from exc
-            if exc.errno not in (errno.ENOENT, errno.ESTALE):
+            if exc.errno not in (errno.ENOENT, errno.EBUSY, errno.ESTALE):
                 raise
             is_current = False
         if not is_current:
@@ -136,8 +163,38 @@ def _lock_file(path: Path, directory: int) -> Iterator[None]:
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(path.name, dir_fd=directory)
-    finally:
-        os.close(descriptor)
+
+
+def _lock(path: Path, descriptor: int) -> None:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as exc:
+        if exc.errno == errno.EACCES:
+            # Linux's SMB client reports a conflict in this way.
+            raise BlockingIOError from exc
+        if exc.errno in (errno.ENOLCK, *_UNSUPPORTED):
+            reason = "its file system does not support locks; enable locking on the mount and its server"
+            raise OSError(errno.ENOLCK, reason, str(path.parent)) from exc
+        raise
+
+
+def _retry_while_in_use(operation: Callable[[], None], in_use_errno: int) -> None:
+    for delay_s in RETRY_DELAYS_S:
+        try:
+            return operation()
+        except OSError as exc:
+            if exc.errno not in (in_use_errno, errno.EBUSY):
+                raise
+        time.sleep(delay_s)
+    return operation()
+
+
+def _is_backup_file(name: str) -> bool:
+    return (
+        name in _METADATA_NAMES
+        or name.endswith(".rdb")
+        or name.startswith((*_DELETED_PREFIXES, TRIAL_PREFIX))
+    )
 
 
 def _check_directory(path: Path, status: os.stat_result) -> None:

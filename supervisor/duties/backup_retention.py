@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pycluster.supervisor.duties.backup_folders import is_owned_directory
+from pycluster.supervisor.duties.backup_folders import is_owned_directory, rename
 from pycluster.supervisor.duties.backup_schedule import Schedule, list_backups
 from pycluster.supervisor.duties.backup_series import backup_series
 
@@ -19,5 +19,7 @@ def keep_newest_backup(directory: Path, cluster_id: str) -> Path | None:
     if not (folder := Schedule.load(directory).folder):
         return None
     backups = list_backups(Path(folder), backup_series(directory, cluster_id))
-    newest = next(filter(is_owned_directory, reversed(backups)), None)
-    return newest and newest.rename(newest.with_name(newest.name + KEPT_SUFFIX))
+    if (newest := next(filter(is_owned_directory, reversed(backups)), None)) is None:
+        return None
+    rename(newest, kept := newest.with_name(newest.name + KEPT_SUFFIX))
+    return kept

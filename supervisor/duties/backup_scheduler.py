@@ -13,7 +13,12 @@ import trio
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import backoff_delay
 from pycluster.runtime.parsing.text import split_lines
-from pycluster.supervisor.duties.backup_folders import LockedDirectory, is_owned_directory, lock_series
+from pycluster.supervisor.duties.backup_folders import (
+    LockedDirectory,
+    is_owned_directory,
+    lock_series,
+    rename,
+)
 from pycluster.supervisor.duties.backup_schedule import PARTIAL_SUFFIX, Schedule, backup_name, list_backups
 from pycluster.supervisor.duties.backup_series import backup_series
 from pycluster.supervisor.errors import InputError
@@ -185,14 +190,14 @@ def _remove_old_backups(folder: Path, series: str, keep: int) -> None:
 def _remove(path: Path, *, rename_to: Path | None = None) -> None:
     """Remove a backup folder, or log why it remains. Raises `BlockingIOError` if it is locked."""
     try:
-        with LockedDirectory(path) as backup:
-            if rename_to is not None:
-                backup.rename(rename_to)
+        if rename_to is not None:
+            rename(path, rename_to)
+        with LockedDirectory(rename_to or path) as backup:
             backup.remove()
     except BlockingIOError:
         raise
     except OSError as exc:
-        # It may belong to another user, or a restore may have its files open on NFS. New backups continue.
+        # It may belong to another user, or a restore may have its files open. New backups continue.
         log.warning("skipped while pruning backups: %s", exc)
 
 

@@ -165,7 +165,7 @@ def test_backup_continues_after_its_source_host_is_removed(hosts: tuple[Host, ..
     args = ("backup", str(tmp_path / "backup"), "--dir", str(staying.cli.path))
     with subprocess.Popen([*staying.cli.command_prefix, *pycluster(), *args]) as backup:
         try:
-            wait_until(lambda: any(tmp_path.glob("backup.partial/*.rdb")), "the first snapshot")
+            wait_until(lambda: any(tmp_path.glob("backup.partial/files/*.rdb")), "the first snapshot")
             backup.send_signal(signal.SIGSTOP)
             delay_snapshots(0)
             staying.cli.succeed("remove-host", leaving.machine.address, "--force")

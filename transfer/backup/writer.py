@@ -3,6 +3,7 @@
 import contextlib
 import errno
 import hashlib
+import logging
 import os
 import stat
 import time
@@ -16,9 +17,16 @@ from typing import IO, BinaryIO, Protocol, cast
 import attrs
 
 from pycluster.runtime.files import sync_directory
-from pycluster.supervisor.duties.backup_folders import ForeignDirectoryError, LockedDirectory
+from pycluster.supervisor.duties.backup_folders import (
+    STAGING_NAME,
+    ForeignDirectoryError,
+    LockedDirectory,
+    rename,
+)
 from pycluster.supervisor.duties.backup_schedule import PARTIAL_SUFFIX
 from pycluster.transfer.backup.manifest import MANIFEST_NAME, BackupError, Manifest
+
+log = logging.getLogger(__name__)
 
 CHECKSUM_FILE_NAME = "SHA256SUMS"
 """The checksum file, in the format of ``sha256sum --check``."""
@@ -97,10 +105,11 @@ class BackupWriter(ABC):
 
 
 class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
-    """Writes into a private `.partial` folder. Use it as a context manager; it then removes a failed backup.
+    """Writes into a private `.partial` folder. Use it as a context manager; it then removes that folder.
 
-    A new folder gets its name by a rename. An existing folder may be a mount point, which a rename cannot
-    replace: the `.partial` folder is then inside it, and the files are moved up with the manifest last.
+    The files are in a subfolder, which is renamed to the destination while the `.partial` folder is still
+    locked. An existing destination may be a mount point, which a rename cannot replace: the `.partial` folder
+    is then inside it, and the files are moved up with the manifest last.
     """
 
     is_sequential = False
@@ -134,13 +143,22 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
             raise BackupError(f"another backup is being written to {path}") from None
         except ForeignDirectoryError as exc:
             raise BackupError(f"{exc}: remove it, or choose another name for the backup") from exc
+        try:
+            os.mkdir(STAGING_NAME, 0o700, dir_fd=self._folder.descriptor)
+        except OSError:
+            self.__exit__()
+            raise
 
     def __exit__(self, *exc_info: object) -> None:
-        with self._folder:
-            for path in self._moved:
-                path.unlink(missing_ok=True)
-            if self._folder.is_at_path():
-                self._folder.remove()
+        try:
+            with self._folder:
+                for path in self._moved:
+                    path.unlink(missing_ok=True)
+                if self._folder.is_at_path():
+                    self._folder.remove()
+        except OSError as exc:
+            # This must neither fail a complete backup nor hide the error of a failed backup.
+            log.warning("warning: cannot remove %s: %s", self._partial, exc)
 
     def _check_destination_unused(self) -> None:
         is_empty = self.path.is_dir() and all(each.name in _IGNORED_NAMES for each in self.path.iterdir())
@@ -149,8 +167,8 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
 
     @contextmanager
     def _open(self, name: str) -> Iterator[Output]:
-        folder = self._folder.descriptor
-        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE, dir_fd=folder)
+        path, folder = Path(STAGING_NAME, name), self._folder.descriptor
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE, dir_fd=folder)
         try:
             # Chunks are large, so buffering would only add a copy.
             with os.fdopen(descriptor, "wb", buffering=0) as file:
@@ -158,7 +176,7 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
                 os.fsync(descriptor)
         except BaseException:
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(name, dir_fd=folder)
+                os.unlink(path, dir_fd=folder)
             raise
 
     def _finalize(self) -> None:
@@ -167,8 +185,11 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
         if self._is_in_place:
             self._move_files_to_parent()
         else:
-            sync_directory(self._partial)
-            self._partial.rename(self.path)
+            sync_directory(self._partial / STAGING_NAME)
+            # On SMB, a rename does not replace an empty folder.
+            with contextlib.suppress(FileNotFoundError):
+                self.path.rmdir()
+            rename(Path(STAGING_NAME), self.path, source_directory=self._folder.descriptor)
             sync_directory(self.path.parent)
 
     def _move_files_to_parent(self) -> None:
@@ -177,7 +198,7 @@ class DirectoryWriter(BackupWriter, AbstractContextManager["DirectoryWriter"]):
         for names in ([*self._digests.keys() - {MANIFEST_NAME}, CHECKSUM_FILE_NAME], [MANIFEST_NAME]):
             for name in names:
                 self._moved.append(self.path / name)
-                os.rename(name, self.path / name, src_dir_fd=self._folder.descriptor)
+                rename(Path(STAGING_NAME, name), self.path / name, source_directory=self._folder.descriptor)
             sync_directory(self.path)
         self._moved.clear()
 

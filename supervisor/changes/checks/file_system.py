@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from pycluster.supervisor.directory.layout import TRIAL_PREFIX
+from pycluster.runtime.files import TRIAL_PREFIX
 from pycluster.supervisor.errors import InputError
 
 _UNSUPPORTED = frozenset(

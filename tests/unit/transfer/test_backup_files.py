@@ -9,10 +9,13 @@ import os
 import resource
 import zipfile
 from pathlib import Path
+from typing import Any
 
 import pytest
 from support.page_cache import is_first_page_cached, skip_unless_pages_are_evictable
+from support.shares import SHARES, Share, refusing
 
+from pycluster.supervisor.directory.records import is_locked
 from pycluster.transfer.backup.archive import ZIP_DIRECTORY_BYTES_MAX
 from pycluster.transfer.backup.manifest import MANIFEST_BYTES_MAX, BackupError, DataSet, Manifest, Part
 from pycluster.transfer.backup.reader import open_backup
@@ -262,7 +265,7 @@ def test_replacing_the_partial_folder_does_not_redirect_the_backup(tmp_path: Pat
 def test_synced_data_is_dropped_from_page_cache(tmp_path):
     skip_unless_pages_are_evictable(tmp_path)
     with DirectoryWriter(tmp_path / "backup") as writer, writer.create_file("large") as file:
-        path = tmp_path / "backup.partial" / "large"
+        path = tmp_path / "backup.partial" / "files" / "large"
         file.write(bytes(PAGE_CACHE_DROP_BYTES))
         with path.open("rb") as written:
             os.fsync(written.fileno())
@@ -297,6 +300,71 @@ def test_existing_empty_folder_is_filled_in_place(name: str, tmp_path: Path) -> 
     assert check(str(tmp_path / name)) == MANIFEST
     assert os.path.samestat(before, volume.stat())
     assert {path.stat().st_mode & 0o777 for path in volume.iterdir() if path.name != "lost+found"} == {0o600}
+
+
+@pytest.mark.parametrize("share", SHARES)
+@pytest.mark.parametrize("exists", [False, True])
+def test_backup_to_a_share_is_exclusive_complete_and_readable(
+    share: type[Share], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, exists: bool
+) -> None:
+    share(monkeypatch)
+    location = tmp_path / "monday"
+    if exists:
+        location.mkdir()
+    with pytest.raises(ZeroDivisionError):
+        write_then_fail(DirectoryWriter(location))
+    with DirectoryWriter(location), pytest.raises(BackupError, match="another backup is being written"):
+        DirectoryWriter(location)
+    write_backup(location)
+    assert check(str(location)) == MANIFEST
+    names = {path.name for path in tmp_path.rglob("*")}
+    assert names == {"monday", "backup.json", "SHA256SUMS", "slots-0-16383.rdb"}
+
+
+def test_partial_folder_stays_locked_until_the_backup_has_its_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Release 0.9.0 deletes a partial folder as soon as it can lock this file."""
+    rename, states = os.rename, []
+
+    def observe(*args: Any, **options: Any) -> None:
+        states.append(is_locked(tmp_path / "monday.partial" / "backup.lock"))
+        rename(*args, **options)
+
+    monkeypatch.setattr(os, "rename", observe)
+    write_backup(tmp_path / "monday")
+    assert states == [True]
+
+
+def test_staged_files_of_a_killed_backup_are_replaced_but_other_files_are_not(tmp_path: Path) -> None:
+    (staging := tmp_path / "monday.partial" / "files").mkdir(parents=True)
+    for name in ("old.rdb", ".fuse_hidden0001", "notes.txt"):
+        (staging / name).touch()
+    with pytest.raises(BackupError, match=r"notes\.txt is not part of a backup"):
+        DirectoryWriter(tmp_path / "monday")
+    (staging / "notes.txt").unlink()
+    write_backup(tmp_path / "monday")
+    assert [path.name for path in tmp_path.iterdir()] == ["monday"]
+
+
+@pytest.mark.parametrize("code", [errno.ENOSYS, errno.EOPNOTSUPP, errno.EMFILE])
+def test_object_store_without_renames_is_named_with_the_alternative(
+    code: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "rename", refusing(code))
+    with pytest.raises(OSError, match=r"refuses a rename .* `backup - > FILE`"):
+        write_backup(tmp_path / "monday")
+    assert not any(tmp_path.iterdir())
+
+
+def test_partial_folder_that_cannot_be_removed_does_not_fail_the_backup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    with DirectoryWriter(tmp_path / "monday") as writer:
+        writer.finish(MANIFEST)
+        monkeypatch.setattr(os, "rmdir", refusing(errno.EPERM))
+    assert (tmp_path / "monday" / "backup.json").exists()
+    assert f"cannot remove {tmp_path}/monday.partial" in caplog.text
 
 
 def test_target_of_dangling_symlink_is_created(tmp_path: Path) -> None:

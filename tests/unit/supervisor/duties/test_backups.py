@@ -4,13 +4,13 @@ import errno
 import fcntl
 import os
 import shutil
-import stat
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
+from support.shares import SHARES
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from pycluster.runtime import clock
@@ -21,7 +21,7 @@ from pycluster.supervisor.duties.backup_schedule import Schedule, backup_name, l
 from pycluster.supervisor.duties.backup_scheduler import BackupScheduler
 from pycluster.supervisor.duties.backup_series import backup_series, other_series_warnings, record_directory
 from pycluster.supervisor.errors import InputError
-from pycluster.transfer.backup.manifest import BackupError
+from pycluster.transfer.backup.manifest import BackupError, Manifest
 from pycluster.transfer.backup.writer import DirectoryWriter
 
 CLUSTER = "0123456789" * 4
@@ -252,35 +252,22 @@ async def test_failure_while_the_clock_was_ahead_does_not_suspend_the_schedule(
     assert last_backup_error(harness.directory, CLUSTER) == ""
 
 
-@pytest.fixture
-def nfs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Imitate NFS between hosts: only a regular file is locked, and an open file keeps its directory."""
-    flock, rmdir = fcntl.flock, Path.rmdir
-
-    def lock_regular_files(descriptor: int, operation: int) -> None:
-        if stat.S_ISREG(os.fstat(descriptor).st_mode):
-            flock(descriptor, operation)
-
-    def remove_unless_in_use(path: Path) -> None:
-        if any(each.resolve().parent == path for each in Path("/proc/self/fd").iterdir()):
-            raise OSError(errno.ENOTEMPTY, "Directory not empty")
-        rmdir(path)
-
-    monkeypatch.setattr(fcntl, "flock", lock_regular_files)
-    monkeypatch.setattr(Path, "rmdir", remove_unless_in_use)
+@pytest.fixture(params=SHARES)
+def share(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    request.param(monkeypatch)
 
 
-@pytest.mark.usefixtures("nfs")
-async def test_hosts_that_share_an_nfs_folder_take_each_backup_once(
+@pytest.mark.usefixtures("share")
+async def test_hosts_that_share_a_folder_take_each_backup_once(
     harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     directories = [harness.directory.with_name(name) for name in "abc"]
 
     async def take_backup(path: Path) -> str:
         await trio.sleep(2)  # the process starts
-        with DirectoryWriter(path):
+        with DirectoryWriter(path) as writer:
             await trio.sleep(100)
-            path.with_name(path.name + ".partial").rename(path)
+            writer.finish(Manifest(release="", unix_ms=1, source="a test", data=()))
         harness.attempts_s.append(round(trio.current_time()))
         return ""
 
@@ -293,12 +280,12 @@ async def test_hosts_that_share_an_nfs_folder_take_each_backup_once(
                 tasks.start_soon(BackupScheduler(directory, lambda: CLUSTER, take_backup).run)
     assert harness.attempts_s == [102, 3_702, 7_302]
     assert harness.names == [backup_name(SERIES, NOW_MS + hours * 3_600_000) for hours in (1, 2)]
-    assert [list((harness.folder / name).iterdir()) for name in harness.names] == [[], []]
+    assert {path.name for path in harness.folder.glob("*/*")} == {"backup.json", "SHA256SUMS"}
     assert [Schedule.load(each).failures for each in directories] == [(), (), ()]
 
 
-@pytest.mark.usefixtures("nfs")
-async def test_backup_that_another_host_is_writing_to_nfs_is_not_deleted(
+@pytest.mark.usefixtures("share")
+async def test_backup_that_another_host_is_writing_is_not_deleted(
     harness: BackupHarness, autojump_clock: MockClock
 ) -> None:
     path = harness.folder / backup_name(SERIES, NOW_MS - 5_000)
