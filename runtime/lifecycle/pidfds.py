@@ -4,6 +4,7 @@ A Python that was built with old kernel headers, such as conda-forge's, has neit
 `signal.pidfd_send_signal`, whatever kernel it runs on. The system calls are then made through `ctypes`.
 """
 
+import errno
 import functools
 import os
 import signal
@@ -17,10 +18,19 @@ _SYS_PIDFD_OPEN = 434
 
 
 def open_pidfd(pid: int) -> int:
-    """Return a close-on-exec descriptor that becomes readable when the process exits. Raises `OSError`."""
-    if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
-    return _syscall()(_SYS_PIDFD_OPEN, pid, 0)
+    """Return a close-on-exec descriptor that becomes readable when the process exits.
+
+    Raises:
+        ProcessLookupError: no process has this pid, although a thread may have it.
+        OSError: any other failure.
+    """
+    try:
+        return os.pidfd_open(pid) if hasattr(os, "pidfd_open") else _syscall()(_SYS_PIDFD_OPEN, pid, 0)
+    except OSError as exc:
+        # The ID of a thread gives EINVAL, or ENOENT on recent kernels. So can a process that is being reaped.
+        if exc.errno in (errno.EINVAL, errno.ENOENT):
+            raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH)) from exc
+        raise
 
 
 def send_signal(descriptor: int, signum: int) -> None:

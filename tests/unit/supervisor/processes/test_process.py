@@ -4,9 +4,12 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import trio
 from support.waiting import wait_until
 
 from pycluster.runtime.lifecycle import pidfds
@@ -62,6 +65,15 @@ def test_identity_round_trips_through_record() -> None:
     identity = ProcessIdentity.from_pid(os.getpid())
     assert identity is not None
     assert ProcessIdentity.from_record({**identity.to_record(), "node_id": "x"}) == identity
+
+
+@pytest.mark.usefixtures("processes")
+def test_stale_pid_that_is_now_a_thread_counts_as_exited() -> None:
+    with ThreadPoolExecutor(1) as pool:
+        stale = ProcessIdentity(pool.submit(threading.get_native_id).result(), 1)
+        assert not stale.send_signal(signal.SIGCONT)
+        assert wait_for_exit([stale], timeout_ms=0) == []
+        trio.run(stale.wait_for_exit)
 
 
 def test_record_with_reused_pid_matches_no_process() -> None:
