@@ -10,7 +10,7 @@ import attrs
 lazy from cryptography import exceptions, x509
 lazy from cryptography.hazmat.primitives import serialization
 
-from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity, read_pem
+from pycluster.runtime.certificates import CertificateError, TlsFiles, Validity, ca_files_in, read_pem
 
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
@@ -48,14 +48,18 @@ class Chains:
     """The certificates in a host's TLS files.
 
     Attributes:
-        leaves: The server certificate, followed by the client certificate if that is a different one.
-        issuers: The intermediate and root CAs of `leaves`.
+        server: The server certificate, or None if it is unreadable.
+        client: The client certificate, or None if it is unreadable or there is no separate one.
+        issuers: The intermediate and root CAs of both.
         other_authorities: The remaining trusted CAs, which may have issued the certificates of clients.
+        problems: The error of each file or certificate that is unreadable, and therefore missing here.
     """
 
-    leaves: tuple[Certificate, ...]
+    server: Certificate | None
+    client: Certificate | None
     issuers: tuple[Certificate, ...]
     other_authorities: tuple[Certificate, ...]
+    problems: tuple[str, ...]
 
     def authorities_in_use(self, now_s: float) -> list[Certificate]:
         """Return the CAs to monitor. An unrelated CA that has expired is ordinary in a system's bundle."""
@@ -64,19 +68,27 @@ class Chains:
 
 
 def read_chains(files: TlsFiles) -> Chains:
-    """Read all certificates of `files`. Raises `CertificateError` if a file is unreadable."""
-    found = (each for path in files.authority_files() for each in _certificates_in(path))
+    """Read all certificates of `files`. Unreadable files and certificates are listed and skipped."""
+    problems: list[str] = []
+    paths = [files.ca_cert_file] if files.ca_cert_file else []
+    try:
+        paths += ca_files_in(files.ca_cert_dir) if files.ca_cert_dir else []
+    except CertificateError as exc:
+        problems.append(str(exc))
+    found = (each for path in paths for each in _certificates_in(path, problems) if each)
     # A renewed CA has the name and the key of its predecessor, and replaces it.
     trusted = {_identity(each): each for each in sorted(found, key=lambda each: each.validity.ends_s)}
-    leaves: list[Certificate] = []
+    leaves: list[Certificate | None] = []
     issuers: list[Certificate] = []
     for path in dict.fromkeys((files.pair.cert_file, files.client_pair.cert_file)):
-        if presented := list(_certificates_in(path)):
-            leaves.append(presented[0])
-            issuers += _issuers_of(presented[0], presented[1:], list(trusted.values()))
-    known = {each.parsed for each in (*leaves, *issuers)}
+        leaf, *presented = [*_certificates_in(path, problems)] or [None]
+        leaves.append(leaf)
+        issuers += _issuers_of(leaf, [*filter(None, presented)], [*trusted.values()]) if leaf else []
+    known = {each.parsed for each in (*leaves, *issuers) if each}
     return Chains(
-        leaves=tuple(leaves),
+        server=leaves[0],
+        client=leaves[1] if len(leaves) > 1 else None,
+        problems=tuple(dict.fromkeys(problems)),
         issuers=tuple(dict.fromkeys(issuers)),
         other_authorities=tuple(each for each in trusted.values() if each.parsed not in known),
     )
@@ -101,13 +113,21 @@ def _identity(certificate: Certificate) -> tuple[x509.Name, bytes]:
     return certificate.parsed.subject, certificate.parsed.public_key().public_bytes(*encoding)
 
 
-def _certificates_in(path: str) -> Iterator[Certificate]:
-    for pem in _PEM_CERTIFICATE.findall(read_pem(path)):
+def _certificates_in(path: str, problems: list[str]) -> Iterator[Certificate | None]:
+    """Yield a file's certificates, with None for an unreadable one. Appends errors to `problems`."""
+    try:
+        text = read_pem(path)
+    except CertificateError as exc:
+        problems.append(str(exc))
+        return
+    for pem in _PEM_CERTIFICATE.findall(text):
         try:
             # Old roots in a system's bundle violate RFC 5280, for example with a serial number of 0.
             with warnings.catch_warnings(action="ignore"):
                 certificate = Certificate(path, x509.load_pem_x509_certificate(pem))
                 _identity(certificate)
         except (ValueError, x509.InvalidVersion, exceptions.UnsupportedAlgorithm) as exc:
-            raise CertificateError(f"cannot read the expiry date of a certificate in {path}: {exc}") from exc
-        yield certificate
+            problems.append(f"cannot read the expiry date of a certificate in {path}: {exc}")
+            yield None
+        else:
+            yield certificate

@@ -145,7 +145,7 @@ class TlsFiles:
 
     def authority_files(self) -> list[str]:
         """Return the paths of the files with trusted CAs. Raises CertificateError."""
-        in_directory = _ca_files_in(self.ca_cert_dir) if self.ca_cert_dir else []
+        in_directory = ca_files_in(self.ca_cert_dir) if self.ca_cert_dir else []
         return [self.ca_cert_file, *in_directory] if self.ca_cert_file else in_directory
 
     def context(self, *, server_side: bool) -> ssl.SSLContext:
@@ -217,13 +217,16 @@ def _load_ca_certificates(context: ssl.SSLContext, files: list[str]) -> None:
                 raise CertificateError(f"{each} contains no certificate") from exc
 
 
-def _ca_files_in(directory: str) -> list[str]:
+def ca_files_in(directory: str) -> list[str]:
     """List the certificate files in a directory. OpenSSL alone would only find names created by
     ``rehash``.
     """
 
     def has_certificate(path: Path) -> bool:
-        return path.is_file() and os.access(path, os.R_OK) and b" CERTIFICATE-" in read_pem(str(path))
+        if not (path.is_file() and os.access(path, os.R_OK)):
+            return False
+        # A file in UTF-16 is listed, so that loading it reports the encoding.
+        return b" CERTIFICATE-" in path.read_bytes().replace(b"\0", b"")
 
     try:
         return [str(path) for path in sorted(Path(directory).iterdir()) if has_certificate(path)]

@@ -77,16 +77,17 @@ def _check_certificate(settings: Mapping[str, str], *, between_hosts: bool, is_n
     if is_new and validity.problem(now_s):
         raise InputError(f"cannot enable TLS: {warning}")
     leaf_warnings = [warning] if validity.warning(now_s) else []
-    return [*leaf_warnings, *_authority_warnings(files, now_s)]
+    # An expiring CA never prevents a start, because peers may build another chain.
+    return [*leaf_warnings, *_chain_warnings(files, now_s, with_leaves=False)]
 
 
-def _authority_warnings(files: TlsFiles, now_s: float) -> list[str]:
-    """Warn of expiring CAs. They never prevent a start, because peers may build another chain."""
-    try:
-        authorities = read_chains(files).authorities_in_use(now_s)
-    except CertificateError as exc:
-        return [str(exc)]
-    return [f"{each} {warning}" for each in authorities if (warning := each.validity.warning(now_s))]
+def _chain_warnings(files: TlsFiles, now_s: float, *, with_leaves: bool) -> list[str]:
+    """Warn of unreadable files and of expiring certificates."""
+    chains = read_chains(files)
+    leaves = [each for each in (chains.server, chains.client) if each and with_leaves]
+    certificates = [*leaves, *chains.authorities_in_use(now_s)]
+    expiring = [f"{each} {warning}" for each in certificates if (warning := each.validity.warning(now_s))]
+    return [*chains.problems, *expiring]
 
 
 def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:
@@ -101,9 +102,11 @@ def client_files(settings: Mapping[str, str]) -> dict[str, str] | None:
 
 def certificate_warnings(settings: Mapping[str, str], *, has_hosts: bool) -> list[str]:
     """Return warnings for `status` and `doctor` if the certificate expires soon or is unusable."""
-    if not settings.get("tls-cert-file"):
+    if not settings.get("tls-cert-file") or (files := TlsFiles.of(settings)) is None:
         return []
     try:
         return check_tls(settings, has_hosts=has_hosts, is_new=False)
     except InputError as exc:
-        return [str(exc)]
+        # Running processes keep the certificates that they have loaded, and those still expire.
+        warnings = _chain_warnings(files, clock.unix_ms() / 1_000, with_leaves=True)
+        return [str(exc), *(each for each in warnings if each not in str(exc))]

@@ -60,6 +60,27 @@ def test_expired_authority_is_reported_only_if_it_has_signed_the_host_certificat
     assert days_left(of_new)["ca"] == 880
 
 
+@pytest.mark.parametrize("fault", ["missing", "utf-16", "corrupt entry", "missing key"])
+def test_unreadable_file_is_reported_and_hides_no_expiry(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    authority = Authority.make(tmp_path / "ca", days=100)
+    (folder := tmp_path / "trusted").mkdir()
+    text, faulty = Path(authority.certificate).read_text(), tmp_path / "faulty.crt"
+    (folder / "ca.crt").write_text(text)
+    settings = authority.issue("host", days=98) | {"tls-ca-cert-dir": str(folder)}
+    settings["tls-key-file" if fault == "missing key" else "tls-ca-cert-file"] = str(faulty)
+    if fault == "utf-16":
+        faulty.write_text(text, encoding="utf-16")
+    elif fault == "corrupt entry":
+        faulty.write_text(f"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n{text}")
+    advance(monkeypatch, 95)
+    assert days_left(settings) == {"server": 3, "client": 0, "ca": 5}
+    warnings = certificate_warnings(settings, has_hosts=True)
+    assert str(faulty) in warnings[0]
+    assert sum("expires on" in each for each in warnings) == 2
+
+
 def test_client_certificate_has_its_own_metric(tmp_path: Path) -> None:
     authority = Authority.make(tmp_path / "ca")
     client = authority.issue("client", days=3)
