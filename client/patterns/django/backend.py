@@ -1,5 +1,6 @@
 """The base of the Django cache backend: cluster access and outage handling."""
 
+import warnings
 from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -10,21 +11,29 @@ from django.core.cache.backends.base import (
     DEFAULT_TIMEOUT,
     MEMCACHE_MAX_KEY_LENGTH,
     BaseCache,
+    CacheKeyWarning,
     default_key_func,
+    memcache_key_warnings,
 )
 
-from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.errors import ClusterError, UsageError, is_outcome_unknown
 from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.django.add_locks import (
     ADDS,
     DROP_CAUSE,
+    Locks,
+    add_and_record,
+    find_locks,
     forget_add,
-    forget_keys_after,
+    forget_after,
     latest_add,
-    record_if_stored,
+    record_reads,
     record_suppressed_add,
+    renew,
+    renew_or_overwrite,
+    stored_add,
 )
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.django.clear_script import clear_by_script
@@ -46,6 +55,7 @@ from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is
 from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion, escape_glob
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.outages import assess_failure
+from pycluster.runtime import clock
 lazy from pycluster.client.async_cluster import AsyncCluster
 lazy from pycluster.client.cluster import Cluster
 lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
@@ -134,25 +144,43 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
 
     # Keys that may be locks: see `add_locks`.
 
-    def _acquiring(self, name: str, ttl_ms: int | None, steps: Steps[bool]) -> Steps[bool]:
-        if not self._ignore_exceptions:
-            return steps
-        return record_if_stored(steps, (self._config.name, name), ttl_ms)
+    def _adding(self, name: str, value: Any, ttl_ms: int | None) -> Steps[bool]:
+        if not self._ignore_exceptions or ttl_ms == 0:
+            return self._values.add(name, value, ttl_ms)
+        return add_and_record(self._values, (self._config.name, name), value, ttl_ms)
 
-    def _renewing(self, name: str, ttl_ms: int | None, steps: Steps[bool]) -> Steps[bool]:
-        add = latest_add((self._config.name, name)) if ADDS else None
-        return self._acquiring(name, ttl_ms, steps) if add is not None and add.is_stored else steps
+    def _setting(
+        self, name: str, value: Any, ttl_ms: int | None, tags: Iterable[str], nx: bool, xx: bool
+    ) -> Steps[bool]:
+        if nx and not (xx or tags):
+            return self._adding(name, value, ttl_ms)
+        if ADDS and (self._config.name, name) in ADDS and not (nx or tags or ttl_ms == 0):
+            return renew_or_overwrite(self._values, (self._config.name, name), value, ttl_ms, xx)
+        return self._overwriting((name,), self._values.set({name: value}, ttl_ms, tags, nx, xx))
+
+    def _touching(self, name: str, ttl_ms: int | None) -> Steps[bool]:
+        steps = self._values.touch(name, ttl_ms)
+        add = stored_add((self._config.name, name)) if ADDS else None
+        return steps if add is None else renew(steps, (self._config.name, name), add, ttl_ms)
+
+    def _reading(self, names: dict[str, Any]) -> Steps[dict[Any, Any]]:
+        locks = self._find_locks(names) if ADDS else None
+        on_replies = partial(record_reads, locks) if locks else None
+        return self._values.get_many(names, self._ignore_exceptions, on_replies)
 
     def _overwriting[R](self, names: Iterable[str], steps: Steps[R]) -> Steps[R]:
-        locks = ADDS and [lock for name in names if (lock := (self._config.name, name)) in ADDS]
-        return forget_keys_after(steps, locks) if locks else steps
+        locks = self._find_locks(names) if ADDS else None
+        return forget_after(steps, locks) if locks else steps
+
+    def _find_locks(self, names: Iterable[str]) -> Locks:
+        return find_locks((self._config.name, name) for name in names)
 
     def _mark_as_value(self, name: str) -> None:
         ADDS.pop((self._config.name, name), None)
 
     def _drops_deletion(self, name: str) -> bool:
         """Return whether a ``delete`` would release a lock that its caller never held, and count that."""
-        add = latest_add((self._config.name, name))
+        add = latest_add((self._config.name, name), clock.monotonic_ms())
         if add is None or add.is_stored:
             return False
         forget_add((self._config.name, name), add)
@@ -172,34 +200,50 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     ) -> OnSuppressed:
         if ttl_ms == 0:
             return self._suppressed_deletion(names, done)
+        started_ms = clock.monotonic_ms() if ADDS else 0
 
         def queue(client: AnyCluster, error: ClusterError) -> None:
-            for delete, keys in self._plan_deletions(names, done, is_release=False).items():
+            for delete, keys in self._plan_deletions(names, done, started_ms).items():
                 record_dropped(_queue(client, keys, delete, is_write=True), error)
 
         return queue
 
     def _suppressed_deletion(self, names: Iterable[str], done: Container[str] = ()) -> OnSuppressed:
+        started_ms = clock.monotonic_ms() if ADDS else 0
+
         def queue(client: AnyCluster, error: ClusterError) -> None:
-            for delete, keys in self._plan_deletions(names, done, is_release=True).items():
+            for delete, keys in self._plan_deletions(names, done, started_ms, error).items():
                 _queue_or_raise(client, keys, delete, error)
 
         return queue
 
     def _plan_deletions(
-        self, names: Iterable[str], done: Container[str], *, is_release: bool
+        self,
+        names: Iterable[str],
+        done: Container[str],
+        started_ms: int,
+        deletion_error: ClusterError | None = None,
     ) -> dict[Delete, list[str]]:
-        """Group the failed keys by the deletion to queue. Omit the locks that this process never held."""
+        """Group the failed keys by the deletion to queue. Omit the locks that this process never held.
+
+        Args:
+            names: The keys of the call.
+            done: Those that have not failed.
+            started_ms: The start of the call, because a lock may expire before the call times out. It is 0
+                if there was no lock then.
+            deletion_error: The call's error, or None if the call is a write.
+        """
         delete = self._values.delete_outdated
+        is_sent = deletion_error is not None and is_outcome_unknown(deletion_error)
         plan: dict[Delete, list[str]] = {}
         for name in (name for name in names if name not in done):
-            if (add := latest_add((self._config.name, name))) is None:
+            if (add := latest_add((self._config.name, name), started_ms)) is None:
                 plan.setdefault(delete, []).append(name)
                 continue
-            if is_release:
+            if deletion_error is not None:
                 forget_add((self._config.name, name), add)
             if add.is_stored:
-                plan[partial(add.delete_until_expiry, delete)] = [name]
+                plan[partial(add.release, delete, started_ms if is_sent else None)] = [name]
             else:
                 record_dropped(1, DROP_CAUSE)
         return plan
@@ -262,7 +306,9 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     def validate_key(self, key: Any) -> None:
         # Django's check is slow, so it sees only the keys that it may warn about.
         if type(key) is not str or len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
-            super().validate_key(key)
+            for warning in memcache_key_warnings(key):
+                text = warning.replace(repr(key), repr(describe_key(key)))
+                warnings.warn(text, CacheKeyWarning, stacklevel=1)  # shown once per key, as by Django
 
     def _make_full_keys(self, keys: Iterable[Any], version: int | None) -> dict[str, Any]:
         """Map the full name of each key to the key."""

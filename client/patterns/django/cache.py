@@ -11,7 +11,7 @@ from pycluster.client.errors import ClusterError, WrongTypeError
 from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.django.add_locks import ADDS
+from pycluster.client.patterns.django.add_locks import ADDS, record_reads
 from pycluster.client.patterns.django.arguments import seconds_until, to_seconds
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
@@ -58,7 +58,7 @@ class ClusterCache(Backend):
         # Report success during an outage. Otherwise the session backend would try thousands of other keys.
         ttl_ms = self._ttl_ms(timeout)
         try:
-            steps = self._acquiring(name, ttl_ms, self._values.add(name, value, ttl_ms))
+            steps = self._adding(name, value, ttl_ms)
             return self._run(name, steps, True, self._suppressed_add(name, ttl_ms), is_admission=True)
         except ClusterError as exc:
             if not self._ignores(exc):
@@ -71,7 +71,7 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         try:
-            steps = self._acquiring(name, ttl_ms, self._values.add(name, value, ttl_ms))
+            steps = self._adding(name, value, ttl_ms)
             return await self._arun(name, steps, True, self._suppressed_add(name, ttl_ms), is_admission=True)
         except ClusterError as exc:
             if not self._ignores(exc):
@@ -85,6 +85,7 @@ class ClusterCache(Backend):
         if process_loads:
             check_plain_read(name)
         near = self.near_cache
+        locks = self._find_locks((name,)) if ADDS and (self._config.name, name) in ADDS else None
         if near is None or (raw := near.lookup(name)) is MISSING:
             driver = self._driver or self._find_driver()
             try:
@@ -102,8 +103,8 @@ class ClusterCache(Backend):
                 return default
             if near is not None:
                 near.record_read(name, raw)
-        if ADDS:
-            self._mark_as_value(name)
+        if locks:
+            record_reads(locks, {name: raw})
         if (value := self._values.decode_plain(raw)) is not MISSING:
             return value
         return self._run(name, self._values.resolve(name, raw, default), default)
@@ -115,6 +116,7 @@ class ClusterCache(Backend):
         if process_loads:
             check_plain_read(name)
         near = self.near_cache
+        locks = self._find_locks((name,)) if ADDS and (self._config.name, name) in ADDS else None
         if near is None or (raw := near.lookup(name)) is MISSING:
             driver = CLIENTS.async_driver(self._config)
             try:
@@ -132,8 +134,8 @@ class ClusterCache(Backend):
                 return default
             if near is not None:
                 near.record_read(name, raw)
-        if ADDS:
-            self._mark_as_value(name)
+        if locks:
+            record_reads(locks, {name: raw})
         if (value := self._values.decode_plain(raw)) is not MISSING:
             return value
         return await self._arun(name, self._values.resolve(name, raw, default), default)
@@ -156,8 +158,7 @@ class ClusterCache(Backend):
         """
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
-        steps = self._values.set({name: value}, ttl_ms, tags, nx, xx)
-        steps = self._acquiring(name, ttl_ms, steps) if nx else self._overwriting((name,), steps)
+        steps = self._setting(name, value, ttl_ms, tags, nx, xx)
         return self._run(name, steps, False, None if nx else self._suppressed_set((name,), ttl_ms))
 
     async def aset(
@@ -174,8 +175,7 @@ class ClusterCache(Backend):
         """Async version of :meth:`set`."""
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
-        steps = self._values.set({name: value}, ttl_ms, tags, nx, xx)
-        steps = self._acquiring(name, ttl_ms, steps) if nx else self._overwriting((name,), steps)
+        steps = self._setting(name, value, ttl_ms, tags, nx, xx)
         return await self._arun(name, steps, False, None if nx else self._suppressed_set((name,), ttl_ms))
 
     def get_or_set(
@@ -240,14 +240,14 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
-        steps = self._renewing(name, ttl_ms, self._values.touch(name, ttl_ms))
+        steps = self._touching(name, ttl_ms)
         return self._run(name, steps, False, on_suppressed)
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
-        steps = self._renewing(name, ttl_ms, self._values.touch(name, ttl_ms))
+        steps = self._touching(name, ttl_ms)
         return await self._arun(name, steps, False, on_suppressed)
 
     def delete(self, key: Any, version: int | None = None, prefix: str | None = None) -> bool:
@@ -269,11 +269,11 @@ class ClusterCache(Backend):
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
-        return self._run("", self._values.get_many(names, self._ignore_exceptions), {})
+        return self._run("", self._reading(names), {})
 
     async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = self._make_full_keys(keys, version)
-        return await self._arun("", self._values.get_many(names, self._ignore_exceptions), {})
+        return await self._arun("", self._reading(names), {})
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)

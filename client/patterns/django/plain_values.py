@@ -2,7 +2,7 @@
 
 import logging
 from collections import deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -101,7 +101,9 @@ _START_BYTES: Final = 33
 
 
 @attrs.define
-class _Encoded:
+class Encoded:
+    """A value that :meth:`PlainValues.encode` has already encoded."""
+
     raw: bytes
 
 
@@ -154,13 +156,23 @@ class PlainValues:
             self._unreadable.append(key)
             return default
 
-    def get_many(self, keys: Mapping[str, Any], fail_open: bool = False) -> Steps[dict[Any, Any]]:
-        """Return the values that exist. ``keys`` maps each full key to its name in the result."""
+    def get_many(
+        self,
+        keys: Mapping[str, Any],
+        fail_open: bool = False,
+        on_replies: Callable[[dict[str, Any]], None] | None = None,
+    ) -> Steps[dict[Any, Any]]:
+        """Return the values that exist. ``keys`` maps each full key to its name in the result.
+
+        ``on_replies`` receives the reply to each key's GET.
+        """
         check_plain_read(next(iter(keys), ""))
         if self.near is not None:
             replies = yield from _read_through_copies(self.near, keys)
         else:
             replies = yield SendAll(KeyReads(list(keys)))
+        if on_replies is not None:
+            on_replies(dict(zip(keys, replies, strict=True)))
         found, decode_plain = {}, self.decode_plain
         for (key, name), raw in zip(keys.items(), replies, strict=True):
             if raw is not None:
@@ -251,7 +263,7 @@ class PlainValues:
         requests = read_references(values) if self._has_seen_parts else []
         first = len(requests)
         for key, value in values.items():
-            raw = value.raw if type(value) is _Encoded else self.encode(value, versions)
+            raw = value.raw if type(value) is Encoded else self.encode(value, versions)
             requests.append(Request(("SET", key, raw, *options), key, access, None, True))
         end = len(requests)
         if self._may_probe_locks:
@@ -290,7 +302,8 @@ class PlainValues:
         check_plain_read(key)
         if ttl_ms == 0:
             return not (yield from self.exists(key))
-        request = write_request("SET", key, self.encode(value, versions), *_set_options(ttl_ms, "NX"))
+        raw = value.raw if type(value) is Encoded else self.encode(value, versions)
+        request = write_request("SET", key, raw, *_set_options(ttl_ms, "NX"))
         try:
             start, stored = yield SendAll([_read_start(key), request])
             if stored is None and (not self._is_plain(start) or key in self._unreadable):
@@ -339,7 +352,7 @@ class PlainValues:
         # A loader's result must keep its fingerprint and its classes, which `value` may lack.
         is_unchanged = self._is_plain(raw) or has_fingerprint(raw)
         moved = raw if is_unchanged else self.encode(value, stored_tags(raw))
-        yield from self.set({new_key: _Encoded(moved)}, ttl_ms)
+        yield from self.set({new_key: Encoded(moved)}, ttl_ms)
         try:
             yield Send(Request(("UNLINK", key), key, WRITE))
         finally:

@@ -20,9 +20,10 @@ from support.forks import FORKS, run_in_child
 from support.type_checkers import CHECKOUT
 from support.waiting import wait_until
 
-from pycluster.client import AsyncCluster, Cluster, ClusterError
+from pycluster.client import AsyncCluster, Cluster, ClusterError, DeadlineExceededError
 from pycluster.client.patterns import AsyncCache, AsyncWriteThrough, Cache, dropped_invalidations
 from pycluster.client.patterns.django import ClusterCache, add_locks
+from pycluster.client.patterns.django import backend as django_backend
 from pycluster.client.patterns.steps import deletion_queue, deletion_replay
 from pycluster.client.patterns.steps.deletion_queue import DELETIONS, QUEUED, target_of
 from pycluster.client.patterns.steps.steps import Sleep
@@ -67,6 +68,15 @@ def cache(server: StandaloneValkey, monkeypatch: pytest.MonkeyPatch) -> ClusterC
 @pytest.fixture
 def no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(deletion_replay, "replay_in_background", Mock())
+
+
+@pytest.fixture
+def now_ms(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """The clock by which the locks of ``add`` expire."""
+    now = Mock(return_value=0)
+    for module in (add_locks, django_backend):
+        monkeypatch.setattr(module, "clock", Mock(monotonic_ms=now))
+    return now
 
 
 def make_backend(server: StandaloneValkey, prefix: str, options: dict[str, Any]) -> ClusterCache:
@@ -274,13 +284,18 @@ def test_replay_releases_no_lock(server, cache):
         lambda cache: asyncio.run(cache.aadd("key", "ours", 60)),
         lambda cache: cache.set("key", "ours", 60, nx=True),
         lambda cache: cache.add("key", "ours", 30) and cache.touch("key", 60),
+        lambda cache: cache.add("key", "ours", 30) and cache.set("key", "ours", 60),
+        lambda cache: cache.add("key", "ours", 30) and cache.get("key") and cache.touch("key", 60),
+        lambda cache: cache.add("key", 7, 60) and cache.get("key") == 7,
+        lambda cache: cache.add("key", "ours", 60) and asyncio.run(cache.aget("key")),
+        lambda cache: cache.add("key", "ours", 60) and cache.get_many(["key", "other"]),
+        lambda cache: cache.add("key", "ours", 60) and cache.has_key("key") and cache.ttl("key"),
+        lambda cache: cache.add("key", "ours", 60) and cache.get_or_set("key", "another thread's"),
     ],
 )
 def test_queued_release_lapses_with_the_ttl_of_its_lock(
-    server, cache, no_thread, monkeypatch, acquire, release, elapsed_s, holder
+    server, cache, no_thread, now_ms, acquire, release, elapsed_s, holder
 ):
-    now_ms = Mock(return_value=0)
-    monkeypatch.setattr(add_locks, "clock", Mock(monotonic_ms=now_ms))
     assert cache.delete("key")
     assert acquire(cache)
     with refusing_writes(server):
@@ -289,6 +304,79 @@ def test_queued_release_lapses_with_the_ttl_of_its_lock(
     if holder:
         send_command(server.address, "SET", cache.make_key("key"), cache._values.encode(holder))
     assert (cache.get("key"), len(QUEUED)) == (holder, 0)
+
+
+def interrupt_next_call(
+    monkeypatch: pytest.MonkeyPatch, cache: ClusterCache, event: Callable[[], object]
+) -> None:
+    """Call ``event`` between the execution of the next command and its reply."""
+    driver = cache._find_driver()
+    run = driver.client.run
+
+    def run_and_interrupt(*args: Any) -> Any:
+        monkeypatch.setattr(driver.client, "run", run)
+        reply = run(*args)
+        event()
+        return reply
+
+    monkeypatch.setattr(driver, "_call", None)
+    monkeypatch.setattr(driver.client, "run", run_and_interrupt)
+
+
+@pytest.mark.parametrize(
+    ("elapsed_s", "ttl_s", "is_kept"),
+    [(61, 600, True), (20, 60, True), (20, 30, False), (20, 600, False)],
+    ids=["expired", "acquired again", "older value", "value with another TTL"],
+)
+def test_release_that_timed_out_spares_the_next_holder(
+    server, cache, no_thread, now_ms, monkeypatch, elapsed_s, ttl_s, is_kept
+):
+    def time_out() -> None:
+        now_ms.return_value = elapsed_s * 1_000
+        send_command(server.address, "SET", cache.make_key("mutex"), 1, "EX", ttl_s)
+        raise DeadlineExceededError("the reply", None, maybe_executed=True, is_local=True)
+
+    assert cache.add("mutex", 1, 60)
+    interrupt_next_call(monkeypatch, cache, time_out)
+    assert (cache.delete("mutex"), len(QUEUED)) == (False, 1)
+    assert cache.has_key("mutex") == is_kept
+
+
+@pytest.mark.parametrize("overlapping", [ClusterCache.get, ClusterCache.delete])
+def test_lock_is_remembered_despite_an_overlapping_call_of_another_thread(
+    server, cache, no_thread, now_ms, monkeypatch, overlapping
+):
+    def acquire() -> None:
+        send_command(server.address, "DEL", cache.make_key("mutex"))
+        assert cache.add("mutex", "second", 60)
+
+    assert cache.add("mutex", "first", 1)
+    send_command(server.address, "SET", cache.make_key("mutex"), 1)
+    interrupt_next_call(monkeypatch, cache, acquire)
+    assert overlapping(cache, "mutex")
+    with refusing_writes(server):
+        cache.delete("mutex")
+    now_ms.return_value = 60_000
+    assert cache.has_key("mutex")
+
+
+@pytest.mark.parametrize(
+    ("value", "use"),
+    [
+        ("ours", lambda cache, other: other.set("row", "theirs") and cache.get("row")),
+        ("ours", lambda cache, other: other.set("row", "theirs") and cache.get_many(["row"])),
+        ("ours", lambda cache, _: cache.set("row", "changed")),
+        ("long" * 100, lambda cache, _: cache.get("row")),
+    ],
+    ids=["get", "get_many", "set", "long"],
+)
+def test_value_that_add_has_filled_is_deleted_after_that_ttl(server, cache, no_thread, now_ms, value, use):
+    assert cache.add("row", value, 60)
+    assert use(cache, make_backend(server, cache.key_prefix, {"timeout_s": 30}))
+    with refusing_writes(server):
+        cache.delete("row")
+    now_ms.return_value = 60_000
+    assert cache.get("row") is None
 
 
 def test_failed_renewal_of_a_lock_that_was_never_held_deletes_nothing(server, cache, no_thread):
@@ -316,6 +404,8 @@ def test_only_the_first_delete_after_a_suppressed_add_is_dropped_after_recovery(
         lambda cache: cache.set_many({"count": 2}),
         lambda cache: cache.get("count"),
         lambda cache: asyncio.run(cache.aget("count")),
+        lambda cache: cache.get_many(["count"]),
+        lambda cache: asyncio.run(cache.aget_many(["count"])),
         lambda cache: cache.get_or_set("count", 2),
         lambda cache: cache.incr("count"),
     ],

@@ -9,6 +9,7 @@ from django.core.cache.backends.base import BaseCache, CacheKeyWarning
 from support.accelerator import both_implementations
 
 from pycluster.client import Cluster
+from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
@@ -56,12 +57,16 @@ def test_get_many_follows_redirects_and_omits_unreadable_values(address, options
 
 
 @pytest.mark.parametrize("params", [{}, {"KEY_FUNCTION": lambda key, prefix, version: f"{key}/{version}"}])
-def test_full_keys_and_warnings_equal_those_of_django(params):
+def test_full_keys_and_warnings_equal_those_of_django_but_hide_the_key(params):
     with warnings.catch_warnings(record=True, action="always", category=CacheKeyWarning) as expected:
         names = {BaseCache(params).make_and_validate_key(key, 2): key for key in KEYS}
     with warnings.catch_warnings(record=True, action="always", category=CacheKeyWarning) as actual:
         assert ClusterCache("redis://127.0.0.1", params)._make_full_keys(KEYS, 2) == names
-    assert [str(one.message) for one in actual] == [str(one.message) for one in expected]
+    texts = [str(one.message) for one in expected]
+    for name in names:
+        texts = [text.replace(repr(name), repr(describe_key(name))) for text in texts]
+    assert [str(one.message) for one in actual] == texts
+    assert {(one.category, "...#" in str(one.message)) for one in actual} == {(CacheKeyWarning, True)}
 
 
 @pytest.mark.parametrize("method", ["make_key", "make_and_validate_key"])
