@@ -49,7 +49,7 @@ class Connection:
 
     def receive(self, replies: int) -> None:
         """Read ``replies`` replies and raise if any is an error."""
-        # This loop is timed, so it avoids a call of `_next_reply` per reply.
+        # This loop is timed, so it avoids a call of `next_reply` per reply.
         while replies:
             reply = self._reader.gets()
             if reply is False:
@@ -71,7 +71,7 @@ class Connection:
         """Read ``replies`` integer replies and return their sum."""
         total = 0
         for _ in range(replies):
-            if not isinstance(reply := self._next_reply(), int):
+            if not isinstance(reply := self.next_reply(), int):
                 raise BenchError(f"expected an integer reply, got {reply!r}")
             total += reply
         return total
@@ -98,7 +98,7 @@ class Connection:
     def call(self, request: bytes) -> object:
         """Send one command and return its reply, which may be a ``hiredis.ReplyError``."""
         self.send(request)
-        return self._next_reply()
+        return self.next_reply()
 
     def info(self, section: str = "default") -> dict[str, str]:
         """Return the fields of a section of `INFO`."""
@@ -113,7 +113,8 @@ class Connection:
         self.receive(replies)
         return self._received_bytes - before
 
-    def _next_reply(self) -> object:
+    def next_reply(self) -> object:
+        """Return the next reply or pub/sub message, which may be a ``hiredis.ReplyError``."""
         while (reply := self._reader.gets()) is False:
             self._reader.feed(self._read())
         return reply

@@ -4,6 +4,7 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 
 import attrs
 import psutil
@@ -36,6 +37,7 @@ from pycluster.bench.servers import (
     running_server,
     send_inline,
     server_pid,
+    temporary_directory,
     wait_for,
 )
 from pycluster.bench.wire import Connection, encode, execute
@@ -59,11 +61,13 @@ class Deployment:
         ports: The port number of each kind of port. A peer has the same number for all kinds.
         node_ports: The ports of all primaries and replicas.
         members: All server processes.
+        directory: The cluster directory. A peer has none.
     """
 
     ports: Mapping[str, int]
     node_ports: Sequence[int]
     members: Sequence[Server]
+    directory: Path | None = None
 
     def needs_cluster_client(self, port: int) -> bool:
         """Return whether ``port`` serves only some of the slots."""
@@ -79,6 +83,10 @@ class Deployment:
             for name, value in results[port].items()
         }
 
+    def cpu_ns(self) -> int:
+        """Return the total CPU time."""
+        return sum(processes.cpu_ns(member.pid) for member in self.members)
+
     def pss_bytes(self) -> int:
         """Return the total PSS. A memory holder is skipped, because it reports its node's memory."""
         pids = (each.pid for each in self.members if psutil.Process(each.pid).name() != MEMORY_HOLDER_NAME)
@@ -91,16 +99,22 @@ class Deployment:
 
 
 def running_deployment(
-    kind: ServerKind, *, with_plain_port: bool = False, core: int | None = None
+    kind: ServerKind,
+    *,
+    with_plain_port: bool = False,
+    core: int | None = None,
+    options: Sequence[str] = (),
+    directory_name: str = "cluster",
 ) -> contextlib.AbstractContextManager[Deployment]:
     """Run the README's cluster with default settings, or a peer with one replica and the same AOF.
 
     A plain port adds two nodes to the cluster, which would distort its memory and its idle cost.
-    All processes are pinned to ``core``, unless it is None.
+    All processes are pinned to ``core``, unless it is None. ``options`` are added to those of `up` or of the
+    peer's servers.
     """
     if kind.name == "pycluster":
-        return _running_cluster(kind, with_plain_port, core)
-    return _running_peer(kind, core)
+        return _running_cluster(kind, with_plain_port, core, options, directory_name)
+    return _running_peer(kind, core, options)
 
 
 @contextlib.contextmanager
@@ -176,7 +190,7 @@ def _connect(
     cluster = deployment.needs_cluster_client(port)
     if cluster and benchmark.keys == 1:
         # A cluster client would open a connection to every primary.
-        port, cluster = _primary_port(port), False
+        port, cluster = primary_port(port, KEY), False
     if benchmark.client == "redis-py":
         # A test dependency, which `scripts/bench --list` does not install.
         import redis
@@ -207,12 +221,12 @@ def _connect(
 
 def _repeat(operation: Callable[[], None], deployment: Deployment, duration_s: float) -> Measurements:
     """Call ``operation`` for ``duration_s``. Return its rate, and its mean times in microseconds."""
-    before_ns = sum(processes.cpu_ns(member.pid) for member in deployment.members)
+    before_ns = deployment.cpu_ns()
     start, calls, elapsed_s = time.monotonic(), 0, 0.0
     while elapsed_s < duration_s:
         operation()
         calls, elapsed_s = calls + 1, time.monotonic() - start
-    used_ns = sum(processes.cpu_ns(member.pid) for member in deployment.members) - before_ns
+    used_ns = deployment.cpu_ns() - before_ns
     return {
         "time": elapsed_s / calls * 1e6,
         "cpu per op": used_ns / calls / 1_000,
@@ -236,9 +250,9 @@ def _connect_and_get(port: int) -> object:
         return connection.call(encode(("GET", KEY)))
 
 
-def _primary_port(node_port: int) -> int:
-    """Return the port of the primary that owns `KEY`."""
-    reply = send_inline(node_port, b"EXISTS", KEY.encode())
+def primary_port(node_port: int, key: str) -> int:
+    """Return the port of the primary that owns ``key``."""
+    reply = send_inline(node_port, b"EXISTS", key.encode())
     return int(reply.rpartition(b":")[2]) if reply.startswith(b"-MOVED") else node_port
 
 
@@ -252,7 +266,13 @@ def _key_count(port: int) -> int:
 
 
 @contextlib.contextmanager
-def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) -> Iterator[Deployment]:
+def _running_cluster(
+    kind: ServerKind,
+    with_plain_port: bool,
+    core: int | None,
+    extra_options: Sequence[str],
+    directory_name: str,
+) -> Iterator[Deployment]:
     options = {"Redis port": "--redis-port", "cache port": "--cache-port"}
     nodes = SHARDED_NODES + NODES_PER_PORT
     if with_plain_port:
@@ -261,8 +281,8 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) 
     base = find_free_port_range(nodes + len(options))
     node_ports = range(base, base + nodes)
     ports = {name: port for port, name in enumerate(options, base + nodes)}
-    argv = [kind.argv[0], "up", "--dir", "cluster", "--port", str(base), "--nodes", str(SHARDED_NODES)]
-    argv += ["--replicas", "1", *(f"{options[name]}={port}" for name, port in ports.items())]
+    argv = [kind.argv[0], "up", "--dir", directory_name, "--port", str(base), "--nodes", str(SHARDED_NODES)]
+    argv += ["--replicas", "1", *(f"{options[name]}={port}" for name, port in ports.items()), *extra_options]
 
     def is_ready() -> bool:
         if any(send_inline(port, b"DBSIZE") != b":0" for port in ports.values()):
@@ -270,7 +290,10 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) 
         links = [info(port, "replication").get("master_link_status") for port in node_ports]
         return links.count("up") == nodes // 2
 
-    with running_process("the cluster", argv, is_ready, core=core) as supervisor_pid:
+    with (
+        temporary_directory() as parent,
+        running_process("the cluster", argv, is_ready, core=core, directory=parent) as supervisor_pid,
+    ):
         pids = {
             supervisor_pid,
             *(each.pid for each in psutil.Process(supervisor_pid).children(recursive=True)),
@@ -281,6 +304,7 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) 
             ports={"node port": base, **ports},
             node_ports=node_ports,
             members=[Server(kind=kind, port=base, pid=pid) for pid in pids],
+            directory=parent / directory_name,
         )
         # An empty cluster stops without writing large snapshots.
         for port in ports.values():
@@ -288,11 +312,12 @@ def _running_cluster(kind: ServerKind, with_plain_port: bool, core: int | None) 
 
 
 @contextlib.contextmanager
-def _running_peer(kind: ServerKind, core: int | None) -> Iterator[Deployment]:
-    options = (*STORE_PERSISTENCE_OPTIONS, *NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
+def _running_peer(kind: ServerKind, core: int | None, extra_options: Sequence[str]) -> Iterator[Deployment]:
+    replica_options = (*STORE_PERSISTENCE_OPTIONS, *extra_options)
+    options = (*replica_options, *NO_SYNC_DELAY_OPTIONS, *UNLIMITED_REPLICA_BUFFER)
     with (
         running_server(kind, core=core, options=options) as primary,
-        running_server(kind, core=core, options=STORE_PERSISTENCE_OPTIONS) as replica,
+        running_server(kind, core=core, options=replica_options) as replica,
     ):
         start_replication(replica.port, primary.port)
         yield Deployment(
