@@ -6,7 +6,8 @@ import logging
 import signal
 import sys
 from collections import Counter
-from contextlib import AsyncExitStack, aclosing
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, aclosing, contextmanager
 from http import HTTPStatus
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.runtime.sockets.trio_listeners import listen_at
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.checks.host_checks import check_addresses
+from pycluster.supervisor.diagnostics.checks.runner import CHECK_ERRORS
 from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
@@ -234,24 +236,34 @@ class MetricsHandler:
                 node.gauge(f"redis_tls_{kind}_cert_expires_in_seconds", help_text, left_s)
             for parse_error in add_node_metrics(node, each.reply) if each.reply else ():
                 self._limited_log.warning("skipped unparsable stats of %s: %s", instance, parse_error)
-        add_proxy_metrics(page, sample)
+        with self._skipping_on_error("the proxy"):
+            add_proxy_metrics(page, sample)
         cluster = page.series()
-        add_cluster_metrics(cluster, sample)
+        with self._skipping_on_error("the cluster"):
+            add_cluster_metrics(cluster, sample)
         host = HostState(self._directory, sample.config)
-        add_follower_metrics(cluster, await collect_databases(host, self._collector, sample))
+        with self._skipping_on_error("the followers"):
+            add_follower_metrics(cluster, await collect_databases(host, self._collector, sample))
         if sample.bus is not None:
-            # Querying the bus blocks, and `host` caches the result.
-            await trio.to_thread.run_sync(lambda: host.state)
-            try:
+            with self._skipping_on_error("the hosts"):
+                # Querying the bus blocks, and `host` caches the result.
+                await trio.to_thread.run_sync(lambda: host.state)
                 add_host_metrics(cluster, host, sample.bus.failed_nodes)
-            except OSError as exc:
-                self._limited_log.warning("cannot report the state of the hosts: %s", exc)
         counts = Counter((each.kind, each.where) for each in await self.findings.problems())
         for (kind, where), count in counts.items():
             series = cluster.with_labels(kind=kind, where=where)
             series.gauge("pycluster_findings", "Problems that `pycluster status` reports", count)
-        self._failovers.add_to(cluster)
+        with self._skipping_on_error("the failovers"):
+            self._failovers.add_to(cluster)
         return page.encode()
+
+    @contextmanager
+    def _skipping_on_error(self, subject: str) -> Iterator[None]:
+        """Log the failure of one part of the page, so that the remaining metrics and their alerts work."""
+        try:
+            yield
+        except CHECK_ERRORS as exc:
+            self._limited_log.warning("cannot report the state of %s: %s", subject, exc)
 
 
 if __name__ == "__main__":
