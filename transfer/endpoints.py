@@ -27,6 +27,7 @@ lazy from pycluster.client.url import parse_url
 lazy from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 lazy from pycluster.supervisor.diagnostics.hosts import lease_problem
 lazy from pycluster.supervisor.directory.bus_state import has_other_hosts, load_cluster_map
+lazy from pycluster.supervisor.directory.isolation import Shared, check_shared
 lazy from pycluster.supervisor.directory.layout import ClusterDirectory
 lazy from pycluster.supervisor.monitoring.connections.probe import client_options
 lazy from pycluster.transfer.direct_addresses import DirectAddresses, direct_address
@@ -72,6 +73,7 @@ def cluster_endpoint(path: Path) -> Endpoint:
     cluster.
     """
     directory, config = open_cluster(path)
+    check_shared(directory, Shared.NETWORK)
     seeds = [(connect_host(config.host), plan.port) for plan in config.sharded_nodes]
     return seeds, _client_settings(directory, config)
 
@@ -139,6 +141,7 @@ def _client_settings(directory: ClusterDirectory, config: ClusterConfig) -> dict
 
 
 def _wait_for_lease(directory: ClusterDirectory) -> None:
+    check_shared(directory, Shared.LEASE)
     for _ in poll(WAIT_TIMEOUT_MS / 1_000, RETRY_DELAY_S):
         if not (reason := lease_problem(directory)):
             return

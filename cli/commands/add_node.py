@@ -20,6 +20,7 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.confirmation import Impact, confirm_impact, yes_option
 from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import has_auto_placement, has_other_hosts, load_cluster_map
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import SupervisorError
@@ -83,6 +84,7 @@ def add_node(
     """
     ignore_hangup()
     directory, config = open_cluster(path)
+    check_shared(directory, Shared.STATE)
     check_process_versions(directory, config)
     with control.require_supervisor(path, "nodes cannot be added"):
         control.request(directory.control_socket, {"t": "Ping"})

@@ -85,7 +85,7 @@ def backup(
         raise InputError("cannot write a backup to a terminal: redirect standard output to a file or pipe")
     try:
         if source is None:
-            _directory, config = open_running_cluster(path)
+            _directory, config = open_running_cluster(path, as_client=True)
             endpoints = all_endpoints(path)
         else:
             config, endpoints = None, {0: endpoint_from_url(source, client_password(password_file))}

@@ -29,7 +29,7 @@ lazy from pycluster.supervisor.changes.offline_unset import unset_while_stopped
 lazy from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
 lazy from pycluster.supervisor.configuration.settings import merge_partial_settings, normalize_units
 lazy from pycluster.supervisor.diagnostics.cluster_settings import explain_settings, query_settings
-lazy from pycluster.supervisor.directory.adoption import running_nodes
+lazy from pycluster.supervisor.directory.adoption import has_running_node
 lazy from pycluster.supervisor.directory.node_settings import describe_override_conflicts
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ def _canonical_name(name: str) -> str:
 
 def _unset(path: Path, args: Sequence[str], *, assume_yes: bool) -> None:
     directory, config = open_cluster(path)
-    if not config.nodes or running_nodes(directory, config):
+    if not config.nodes or has_running_node(directory, config):
         _change_settings(path, {}, args, assume_yes=assume_yes)
         return
     names = [_canonical_name(name) for name in args]
@@ -157,7 +157,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
 
 
 def _get(path: Path, patterns: Sequence[str], *, as_json: bool, explain: bool) -> None:
-    directory, config = open_running_cluster(path)
+    directory, config = open_running_cluster(path, as_client=True)
     cluster_map, lowered = load_cluster_map(directory), [each.lower() for each in patterns]
     found: dict[str, object]
     if explain:

@@ -58,7 +58,7 @@ def hotkeys(*, path: Path, big: bool, count: int, as_json: bool) -> None:
       pycluster hotkeys
       pycluster hotkeys --big --count 20
     """
-    directory, _config = open_running_cluster(path)
+    directory, _config = open_running_cluster(path, as_client=True)
     query = hot_keys_query(["MEMORY"] if big else ["READS", "WRITES"], count)
     collector = Collector(directory, query, timeout_s=NODE_TIMEOUT_S, include_remote=True)
     sample = trio.run(_collect_once, collector)

@@ -33,6 +33,7 @@ from pycluster.supervisor.diagnostics.keyspace_gaps import KeyspaceGaps
 from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import load_cluster_map, load_persistent_state
 from pycluster.supervisor.directory.host_names import find_host, matching_hosts
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.duties.backup_retention import keep_newest_backup
@@ -91,6 +92,7 @@ def recover(*, names: tuple[str, ...], yes: bool, path: Path) -> None:
       pycluster recover --lost 10.0.0.2 --lost 10.0.0.3
     """
     directory, config = open_cluster(path)
+    check_shared(directory, Shared.STATE)
     check_process_versions(directory, config)
     if is_removed(directory):
         raise InputError(REMOVED_MESSAGE)

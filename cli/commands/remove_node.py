@@ -15,6 +15,7 @@ from pycluster.supervisor.confirmation import yes_option
 from pycluster.supervisor.diagnostics.shards import shard_of
 from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.bus_state import load_cluster_map
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, NotRunningError, SupervisorError
 from pycluster.supervisor.hints import format_command
@@ -44,6 +45,7 @@ def remove_node(*, node: str, force: bool, yes: bool, path: Path, as_json: bool)
     """
     ignore_hangup()
     directory, config = open_cluster(path)
+    check_shared(directory, Shared.STATE)
     check_process_versions(directory, config)
     plan = config.find_node(node)
     resume_command, moved_count = format_command(f"remove-node {node}{' --force' if force else ''}", path), 0

@@ -11,6 +11,7 @@ from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.settings import check_combination
 from pycluster.supervisor.directory.bus_state import load_persistent_state, min_replica_count
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.errors import InputError, SupervisorError
@@ -84,6 +85,7 @@ def restart(
             "--resync applies to a single replica and cannot be combined with --rolling or --force"
         )
     directory, config = open_cluster(path)
+    check_shared(directory, Shared.ALL if rolling else Shared.STATE)
     if resync and node is not None:
         plan = config.find_node(node)
         resync_replica(config, plan)

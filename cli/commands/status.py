@@ -37,6 +37,7 @@ from pycluster.supervisor.diagnostics.write_safety import describe_recovered_cha
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import min_replica_count
 from pycluster.supervisor.directory.duties import ended_duties
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.opening import open_cluster
 from pycluster.supervisor.duties.backup_schedule import last_backup_error
 from pycluster.supervisor.duties.follower_lag import followed_databases
@@ -89,11 +90,11 @@ def status(*, path: Path, as_json: bool) -> None:
       pycluster status --json
     """
     directory, config = open_cluster(path)
+    check_shared(directory, Shared.NETWORK | Shared.LEASE)
     host = HostState(directory, config)
-    is_running = adoption.is_up(directory, config) or adoption.processes_in_other_namespace(directory, config)
     findings = (
         diagnose(host)
-        if is_running
+        if adoption.is_up(directory, config)
         else [
             *check_disk_and_certificate(directory, config, host.format_cmd),
             *check_backups(directory.path, config.cluster_id, host.format_cmd),
@@ -333,7 +334,7 @@ def _report_without_supervisor(host: HostState, *, hung_supervisor: ProcessIdent
         node, reply = host.nodes.get(plan.node_id), replies.get(plan.node_id)
         state = (SERVING if reply.state_ok else STARTING) if reply else SILENT if plan in plans else STOPPED
         processes[plan.node_id] = _process_report(node.identity if node else None, state)
-    bus_state = STOPPED
+    bus_state = SERVING if "bus" in hidden else STOPPED
     if host.bus is not None:
         bus_state = SILENT if host.bus.is_suspended() else SERVING
     report = build_report(

@@ -70,7 +70,7 @@ def usage(*, path: Path, count: int, user: str | None, time_s: float, as_json: b
       pycluster usage
       pycluster usage --count 30 --json
     """
-    directory, config = open_running_cluster(path)
+    directory, config = open_running_cluster(path, as_client=True)
     credentials = None if user is None else Credentials(user, client_password(None) or "")
     request = BusStatusRequest(with_nodes=True)
     bus = try_query_bus(directory.bus_socket, request, BusStatus, timeout_s=BUS_TIMEOUT_S)

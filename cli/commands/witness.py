@@ -125,7 +125,7 @@ def witness(
         write_joined_state(directory, config, cluster_map, joiner.identity.host_id)
     elif config != stored_config:
         directory.write_config(config)
-    lock.write({**bus_startup_settings(config), **pid_record()})
+    lock.write({**bus_startup_settings(config), **pid_record(directory.path)})
     # Reap children automatically: a child may exit after this process has exec'd a new version, and the new
     # version would not wait for that child.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)

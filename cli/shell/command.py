@@ -21,7 +21,7 @@ lazy from pycluster.client import Address
 lazy from pycluster.client.errors import ClusterError, UsageError
 lazy from pycluster.client.url import parse_url
 lazy from pycluster.supervisor.configuration.users import accepts_password, find_default_user_line
-lazy from pycluster.supervisor.directory.adoption import running_supervisor
+lazy from pycluster.supervisor.directory.records import is_running
 lazy from pycluster.supervisor.monitoring.connections import probe
 lazy from pycluster.supervisor.monitoring.connections.probe import Target, execute
 lazy from pycluster.transfer.endpoints import connect_endpoint, endpoints_by_port
@@ -166,7 +166,7 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
     This bypasses the client, which cannot connect while a node answers CLUSTER SLOTS with BUSY.
     """
-    _directory, config = open_running_cluster(path)
+    _directory, config = open_running_cluster(path, as_client=True)
     target = config.ports[port].plain_port if port in config.ports else port
     plans = [plan for plan in config.nodes if target in (None, plan.port, plan.plain_port)]
     if not plans:
@@ -187,7 +187,7 @@ def _kill_script(path: Path, port: int | None, command: tuple[str, ...]) -> None
 
 def _local_endpoint(path: Path, port: int | None) -> tuple[Endpoint, tuple[str, int] | None]:
     """Return the endpoint of the cluster in `path`, and the address of the node that `port` selects."""
-    directory, config = open_running_cluster(path)
+    directory, config = open_running_cluster(path, as_client=True)
     endpoints = endpoints_by_port(path)
     if port is None:
         if not endpoints:
@@ -221,7 +221,7 @@ def _proxy_password(directory: ClusterDirectory, config: ClusterConfig, port: in
             "CONFIG SET requirepass; node ports need no password"
         )
     # The supervisor holds the listening socket. Without it, another program could have bound the port.
-    if running_supervisor(directory) is None:
+    if not is_running(directory.supervisor_lock_path):
         raise InputError(f"{problem} while the supervisor is not running")
     return stored
 

@@ -24,6 +24,7 @@ from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.confirmation import Impact, confirm_impact, print_notes
 from pycluster.supervisor.diagnostics.versions import check_process_versions
 from pycluster.supervisor.directory.change_lock import change_lock
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import is_locked
 from pycluster.supervisor.directory.rolling_restart_lock import wait_for_new_supervisor
@@ -99,7 +100,12 @@ def apply_options(
 
 
 def has_supervisor(directory: ClusterDirectory) -> bool:
-    """Return whether a supervisor is running, and wait until it responds. Raises `SupervisorError`."""
+    """Return whether a supervisor is running, and wait until it responds.
+
+    Raises:
+        SupervisorError: the supervisor does not respond, or the host runs in another container.
+    """
+    check_shared(directory, Shared.ALL)
     # Another process may have mistaken the lock file for a leftover, and deleted it.
     if not (is_locked(directory.supervisor_lock_path) or control.is_listening(directory.control_socket)):
         return False

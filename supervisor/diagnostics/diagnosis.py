@@ -8,7 +8,9 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import attrs
+import trio
 
+from pycluster.bus.requests.findings_handler import query_supervisor_findings
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.view import ClusterView, NodeRecord
 from pycluster.runtime.reporting.escaping import escape_line
@@ -39,7 +41,9 @@ from pycluster.supervisor.diagnostics.checks.resource_checks import (
     check_disk_and_certificate,
     check_resources,
 )
+from pycluster.supervisor.diagnostics.checks.runner import run_check
 from pycluster.supervisor.diagnostics.checks.setting_checks import check_settings_lag
+from pycluster.supervisor.directory.isolation import Shared, find_isolation
 from pycluster.supervisor.duties.follower_lag import followed_databases
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.collector import query_nodes
@@ -89,17 +93,15 @@ def query_cluster(host: HostState, view: ClusterView, query: Query[NodeInfo]) ->
 
 def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     """Yield the unranked findings for the result of `query_cluster`. Blocks."""
-    findings = [*check_supervisor(host)]
-    supervisor = next((each.remedy for each in findings if each.kind == "supervisor"), None)
-    yield from findings
-    yield from check_exits(cluster, host.report) if isinstance(host.report, ClusterReport) else ()
-    yield from _check_own_host(host, cluster, supervisor)
-    yield from check_delays(cluster, host.peers)
-    yield from (*check_shards(cluster), *check_replication(cluster), *check_indexes(cluster))
-    yield from check_settings_lag(host, cluster)
-    yield from check_duties(host.state.committed_map, cluster.format_cmd) if host.state else ()
-    yield from check_followers(followed_databases(host, cluster.errors), cluster.format_cmd)
-    yield from check_hosts(host, cluster)
+    yield from _check_this_host(host, cluster)
+    yield from run_check(check_delays, cluster, host.peers)
+    yield from run_check(check_shards, cluster)
+    yield from run_check(check_replication, cluster)
+    yield from run_check(check_indexes, cluster)
+    yield from run_check(check_settings_lag, host, cluster)
+    yield from run_check(check_duties, host.state.committed_map, cluster.format_cmd) if host.state else ()
+    yield from run_check(_check_followers, host, cluster)
+    yield from run_check(check_hosts, host, cluster)
 
 
 def rank(findings: Iterable[Finding]) -> list[Finding]:
@@ -154,13 +156,33 @@ def _query(
     )
 
 
+def _check_this_host(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
+    if find_isolation(host.directory, Shared.PROCESSES | Shared.PATH):
+        # Only the supervisor can see the host's processes and files.
+        reply = trio.run(query_supervisor_findings, host.directory.path)
+        yield from reply.findings
+        if reply.problem and not reply.findings:
+            remedy = Remedy("run the command in its container")
+            yield Finding("unchecked", "this host", f"cannot be checked: {reply.problem}", remedy)
+        return
+    findings = [*run_check(check_supervisor, host)]
+    supervisor = next((each.remedy for each in findings if each.kind == "supervisor"), None)
+    yield from findings
+    yield from run_check(check_exits, cluster, host.report) if isinstance(host.report, ClusterReport) else ()
+    yield from _check_own_host(host, cluster, supervisor)
+
+
+def _check_followers(host: HostState, cluster: CheckContext) -> Iterable[Finding]:
+    return check_followers(followed_databases(host, cluster.errors), cluster.format_cmd)
+
+
 def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy | None) -> Iterator[Finding]:
-    yield from check_disk_and_certificate(host.directory, host.config, cluster.format_cmd)
-    yield from check_damaged_files(host.directory, cluster)
-    yield from check_aof_space(host.directory, cluster)
-    yield from check_processes(host, cluster, supervisor)
-    yield from check_cpu_quota(host, cluster)
-    yield from check_lease_expiries(host.directory.path, cluster.format_cmd)
-    yield from check_proxy_ports(cluster, host.proxy_stats, usable_cores_count())
-    yield from check_resources(cluster, host.directory.path)
-    yield from check_backups(host.directory.path, host.config.cluster_id, cluster.format_cmd)
+    yield from run_check(check_disk_and_certificate, host.directory, host.config, cluster.format_cmd)
+    yield from run_check(check_damaged_files, host.directory, cluster)
+    yield from run_check(check_aof_space, host.directory, cluster)
+    yield from run_check(check_processes, host, cluster, supervisor)
+    yield from run_check(check_cpu_quota, host, cluster)
+    yield from run_check(check_lease_expiries, host.directory.path, cluster.format_cmd)
+    yield from run_check(check_proxy_ports, cluster, host.proxy_stats, usable_cores_count())
+    yield from run_check(check_resources, cluster, host.directory.path)
+    yield from run_check(check_backups, host.directory.path, host.config.cluster_id, cluster.format_cmd)

@@ -33,6 +33,7 @@ from pycluster.supervisor.diagnostics.checks.remedies import (
     start_cluster_remedy,
 )
 from pycluster.supervisor.diagnostics.checks.resource_checks import check_disk_and_certificate, check_headroom
+from pycluster.supervisor.diagnostics.checks.runner import run_check
 from pycluster.supervisor.diagnostics.checks.setting_checks import (
     check_cache_overrides,
     check_database_counts,
@@ -44,13 +45,12 @@ from pycluster.supervisor.diagnostics.fault_tolerance import check_placement
 from pycluster.supervisor.diagnostics.replica_comparison import check_replica_data
 from pycluster.supervisor.diagnostics.shards import REPLY_TIMEOUT_S, SLOT_STATS_COMMAND
 from pycluster.supervisor.diagnostics.versions import outdated_processes
-from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_auto_placement
+from pycluster.supervisor.directory.isolation import Shared, find_isolation
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
 from pycluster.supervisor.directory.node_settings import settings_at_startup
 from pycluster.supervisor.errors import InputError
-from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.monitoring.collector import query_nodes
 from pycluster.supervisor.monitoring.connections.exchange import Query, Replies
 from pycluster.supervisor.monitoring.connections.probe import reply_to_dict
@@ -71,10 +71,14 @@ def run_checks(directory: ClusterDirectory, config: ClusterConfig) -> list[Findi
         # Skip the other checks, because they would misreport the old bus's reply as a separate problem.
         problem = "running an old version that cannot be upgraded online"
         return [Finding("version", join_truncated(old), problem, restart_cluster_remedy(config, format_cmd))]
-    if conclusive := check_membership(host):
+    isolation = find_isolation(directory, Shared.STATE)
+    if not isolation and (conclusive := check_membership(host)):
         return [conclusive]
     files = read_cluster_files(host)
     findings, view = [*check_files(files, format_cmd)], files.newest_view
+    if isolation:
+        problem = f"{isolation.problem}; only its files were checked"
+        return rank([*findings, Finding("namespace", "this host", problem, Remedy(isolation.remedy))])
     if files.is_up and view:
         cluster = inspect_cluster(query_cluster(host, view, STATUS_QUERY))
         return rank([*findings, *_check_running_cluster(host, cluster)])
@@ -90,10 +94,6 @@ def run_checks(directory: ClusterDirectory, config: ClusterConfig) -> list[Findi
 
 def _unchecked_processes_finding(host: HostState) -> Finding:
     """Report that no process was checked. A stopped host is only a note, so `doctor` can pass before `up`."""
-    if adoption.processes_in_other_namespace(host.directory, host.config):
-        problem = "runs in another PID namespace, so only its files were checked"
-        remedy = Remedy(f"run `{program_name()} doctor` in its container")
-        return Finding("namespace", "this host", problem, remedy)
     action = "follow any other advice, and then start it"
     problem = "not running, so only its files were checked"
     remedy = (
@@ -106,17 +106,17 @@ def _unchecked_processes_finding(host: HostState) -> Finding:
 
 def _check_running_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     yield from check_cluster(host, cluster)
-    yield from check_headroom(host.directory, cluster)
-    yield from check_compression(cluster)
-    yield from check_replies(cluster)
-    yield from check_replica_data(cluster)
-    yield from check_users(cluster, partial(_configured_users, host.directory, host.config))
-    yield from check_open_slots(cluster)
-    yield from _check_settings(host)
-    yield from check_cache_overrides(cluster.config, cluster.format_cmd)
-    yield from _check_sockets(host, cluster)
-    yield from check_placement(host)
-    yield from check_auto_placement(host)
+    yield from run_check(check_headroom, host.directory, cluster)
+    yield from run_check(check_compression, cluster)
+    yield from run_check(check_replies, cluster)
+    yield from run_check(check_replica_data, cluster)
+    yield from run_check(check_users, cluster, partial(_configured_users, host.directory, host.config))
+    yield from run_check(check_open_slots, cluster)
+    yield from run_check(_check_settings, host)
+    yield from run_check(check_cache_overrides, cluster.config, cluster.format_cmd)
+    yield from run_check(_check_sockets, host, cluster)
+    yield from run_check(check_placement, host)
+    yield from run_check(check_auto_placement, host)
 
 
 def _check_sockets(host: HostState, cluster: CheckContext) -> list[Finding]:
@@ -125,6 +125,7 @@ def _check_sockets(host: HostState, cluster: CheckContext) -> list[Finding]:
     # Nothing was deleted if /tmp is read-only, or if the nodes have a private one, as with `PrivateTmp=`.
     if not folder.is_dir() and (
         not os.access(folder.parent, os.W_OK)
+        or find_isolation(host.directory, Shared.PATH)
         or any(os.access(f"/proc/{each.identity.pid}/root{folder}", os.F_OK) for each in host.nodes.values())
     ):
         return []

@@ -4,17 +4,19 @@ Each process holds a lock on its record for as long as it runs. Records in a cop
 therefore ignored. Moving the directory does not affect the locks.
 """
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings, tls_settings_of
+from pycluster.node.file_names import NODE_RECORD_FILE_NAME
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.zones import zone_of
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
-from pycluster.supervisor.directory.records import is_locked, read_record
+from pycluster.supervisor.directory.records import is_locked, is_running, read_record
 from pycluster.supervisor.directory.records import lock_holder as lock_holder
 
 # Describes a process that holds a lock but is not visible from here.
@@ -103,12 +105,26 @@ def is_supervised(directory: ClusterDirectory) -> bool:
 
 
 def is_up(directory: ClusterDirectory, config: ClusterConfig) -> bool:
-    """True if the supervisor, the bus or any node is running."""
-    return (
-        running_supervisor(directory) is not None
-        or running_bus(directory) is not None
-        or bool(running_nodes(directory, config))
-    )
+    """True if the supervisor, the bus or any node is running, in any namespace."""
+    records = (directory.supervisor_lock_path, directory.bus_pid_file)
+    return any(map(is_running, records)) or has_running_node(directory, config)
+
+
+def has_running_node(directory: ClusterDirectory, config: ClusterConfig) -> bool:
+    """True if any node is running, in any namespace."""
+    return any(is_node_running(directory, plan) for plan in config.nodes)
+
+
+def is_node_running(directory: ClusterDirectory, plan: NodePlan) -> bool:
+    """True if the node is running, in any namespace."""
+    path = directory.node_record_file(plan)
+    return is_running(path) and read_record(path).get("node_id") == plan.node_id
+
+
+def pid_records(directory: ClusterDirectory) -> Iterator[Path]:
+    """Yield the paths of the pid records of the supervisor, the bus and the nodes, which need not exist."""
+    yield from (directory.supervisor_lock_path, directory.bus_pid_file)
+    yield from directory.path.glob(f"nodes/*/{NODE_RECORD_FILE_NAME}")
 
 
 def processes_in_other_namespace(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:

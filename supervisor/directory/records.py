@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pycluster.runtime.files import copy_owner
+from pycluster.runtime.lifecycle.namespaces import differing_namespaces
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 
 # After this many failed attempts, the lock is really held and not just being probed.
@@ -92,10 +93,16 @@ def read_record(path: Path) -> dict[str, Any]:
     return record if isinstance(record, dict) else {}
 
 
+def is_running(record: Path) -> bool:
+    """True if the process that a pid record names is running, even if it is not visible from here."""
+    return is_locked(record) and "pid" in read_record(record)
+
+
 def lock_holder(record: Path) -> ProcessIdentity | None:
     """Return the running process that a pid record names, or None."""
-    identity = ProcessIdentity.from_record(read_record(record))
-    if identity is None or not is_locked(record):
+    identity = ProcessIdentity.from_record(fields := read_record(record))
+    # In another PID namespace, an unrelated process may have the same pid and start time.
+    if identity is None or not is_locked(record) or "pid" in differing_namespaces(fields):
         return None
     # In a copied directory, a new process may have locked the original's record since the first read.
     return identity if identity.to_record().items() <= read_record(record).items() else None

@@ -80,7 +80,7 @@ def _serve(
     # its own.
     fork_server = ForkServerProcess(directory.supervisor_log)
 
-    claimed.lock.write(pid_record())
+    claimed.lock.write(pid_record(directory.path))
 
     resolve_lazy_imports()
     load_optional_libraries(has_tls="tls-cert-file" in config.settings)

@@ -14,6 +14,7 @@ from pycluster.runtime.sockets.client_sockets import remove_stale_sockets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts
+from pycluster.supervisor.directory.isolation import Shared, find_isolation
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.records import FileLock, is_locked, read_record
 from pycluster.supervisor.directory.volatile_state import release_lease_page
@@ -67,6 +68,8 @@ def check_stores_can_save(directory: ClusterDirectory, config: ClusterConfig) ->
         return
     if supervisor := adoption.running_supervisor(directory):
         discard = f"send SIGTERM twice to the supervisor (pid {supervisor.pid})"
+    elif find_isolation(directory, Shared.PROCESSES):
+        discard = "stop its container"
     else:
         pids = (str(each.identity.pid) for each in adoption.running_nodes(directory, config).values())
         discard = f"send SIGTERM twice to the nodes (pid {' '.join(pids)})"

@@ -15,6 +15,7 @@ from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.port_owner import is_listening
 from pycluster.supervisor.errors import StartError
@@ -103,10 +104,9 @@ def stop_nodes(
 
 def describe_unsaved_stores(directory: ClusterDirectory, config: ClusterConfig) -> list[str]:
     """Return a message for each running store that cannot save, and so must not stop. Blocks."""
-    alive = adoption.running_nodes(directory, config)
-    plans = [
-        plan for plan in config.active_nodes if plan.node_id in alive and has_store_default(config, plan)
-    ]
+    stores = (plan for plan in config.active_nodes if has_store_default(config, plan))
+    if plans := [plan for plan in stores if adoption.is_node_running(directory, plan)]:
+        check_shared(directory, Shared.NETWORK)
     replies = zip(plans, probe_nodes(config, plans), strict=True)
     return [
         save_failure_message(directory, plan)
