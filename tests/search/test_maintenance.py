@@ -51,6 +51,23 @@ def create_hash_and_json_indexes(node):
     run(node, "FT.CREATE json ON JSON PREFIX 1 doc: SCHEMA $.tag AS tag TAG")
 
 
+def test_write_reaches_each_index_with_a_matching_prefix_once(node):
+    prefixes = {"nested": "2 doc: doc:en:", "same": "1 doc:", "long": "1 doc:en:", "other": "2 dog: doc:e:"}
+    for name, given in prefixes.items():
+        run(node, f"FT.CREATE {name} PREFIX {given} SCHEMA n NUMERIC")
+    run(node, "FT.ALTER long SCHEMA ADD tag TAG")
+    run(node, "FT.DROPINDEX same")
+    node.client.hset("doc:en:1", "n", 1)
+    node.client.hset("doc:2", "n", 2)
+    node.client.hset("doc:en:3", "n", "not a number")
+    assert [found(node, index=name) for name in ("nested", "long", "other")] == [
+        ["doc:2", "doc:en:1"],
+        ["doc:en:1"],
+        [],
+    ]
+    assert index_info(node, "hash_indexing_failures", "nested") == 1
+
+
 def check_indexes_after(node, command):
     client = node.client
     # A transaction returns errors such as WRONGTYPE instead of raising them.

@@ -279,3 +279,17 @@ def test_cluster_client_of_redis_py_can_search(primaries: list[int]) -> None:
         assert (len(first.rows), len(index.aggregate(first.cursor).rows)) == (15, 5)
         assert int(index.info()["num_docs"]) == 20
         index.dropindex(delete_documents=True)
+
+
+def test_index_change_replicates_no_other_definitions(client: Any, primaries: list[int]) -> None:
+    def offsets() -> list[int]:
+        found = []
+        for port in primaries:
+            with redis.Redis(HOST, port) as primary:
+                found.append(primary.info("replication")["master_repl_offset"])
+        return found
+
+    run(client, "FT.CREATE large PREFIX 1", "p" * 50_000, "SCHEMA", "f", "TAG")
+    before = offsets()
+    run(client, "FT.CREATE small PREFIX 1 small: SCHEMA f TAG")
+    assert all(0 < after - earlier < 5_000 for earlier, after in zip(before, offsets(), strict=True))

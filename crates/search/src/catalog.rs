@@ -14,7 +14,7 @@ use std::sync::Arc;
 use crate::error::excerpt;
 use crate::{Arguments, Definition, Error, Result, Synonyms};
 
-/// The maximum number of indexes and aliases. Every write compares its key with the prefixes of all indexes.
+/// The maximum number of indexes and aliases. Every change computes the digest of all of them.
 const NAMES_MAX: usize = 1_024;
 /// The number of tombstones that are retained.
 const TOMBSTONES_MAX: usize = 1_024;
@@ -152,13 +152,17 @@ impl Catalog {
     pub fn merge(&mut self, other: &Self) -> bool {
         let before = self.digest;
         for (name, theirs) in &other.entries {
-            let is_older = |ours: &Entry| (ours.version, &ours.encoded) < (theirs.version, &theirs.encoded);
-            if self.entries.get(name).is_none_or(is_older) {
+            if self.is_superseded(name, theirs.version, &theirs.encoded) {
                 self.entries.insert(name.clone(), theirs.clone());
             }
         }
         self.finish_change();
         self.digest != before
+    }
+
+    /// Returns whether another catalog's entry for `name` is newer than this catalog's.
+    fn is_superseded(&self, name: &[u8], version: u64, encoded: &[u8]) -> bool {
+        self.entries.get(name).is_none_or(|ours| (ours.version, &*ours.encoded) < (version, encoded))
     }
 
     fn create(&self, name: &[u8], args: Arguments<'_>, change: &mut Change) -> Result<Items> {

@@ -7,6 +7,7 @@ pub mod evict;
 pub mod extension_types;
 pub mod keyspace;
 pub mod once;
+pub mod prefix_map;
 pub mod rdb;
 pub mod sampling;
 pub mod search;

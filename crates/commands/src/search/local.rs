@@ -184,11 +184,11 @@ pub(super) fn change_catalog(call: &mut Call<'_>, args: &[&[u8]]) -> CommandResu
     Ok(())
 }
 
-/// Merges and replicates another shard's encoded catalog.
+/// Merges another shard's encoded catalog, and replicates the entries that were newer.
 pub(super) fn merge_catalog(call: &mut Call<'_>, encoded: &[u8]) -> CommandResult {
     let cause = backfill_cause(call);
-    if call.keys.keyspace.search.merge_catalog(encoded, cause)? {
-        call.replicate(&[pycluster_store::search::MERGE_CATALOG_COMMAND, encoded]);
+    if let Some(newer) = call.keys.keyspace.search.merge_catalog(encoded, cause)? {
+        call.replicate(&[pycluster_store::search::MERGE_CATALOG_COMMAND, &newer.encode()]);
         after_catalog_change(call);
     }
     Ok(())

@@ -36,6 +36,14 @@ impl Catalog {
     /// # Errors
     /// Fails if the catalog or one of its definitions is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
+        Self::default().decode_newer(bytes)
+    }
+
+    /// Parses only those entries of an encoded catalog that [`Self::merge`] would adopt.
+    ///
+    /// # Errors
+    /// Fails if the catalog or one of those definitions is invalid.
+    pub fn decode_newer(&self, bytes: &[u8]) -> Result<Self> {
         let Some((&FORMAT, mut rest)) = bytes.split_first() else {
             return Err(Error::invalid("The search catalog has an unknown format"));
         };
@@ -44,8 +52,10 @@ impl Catalog {
             let name = read_string(&mut rest)?;
             let version = u64::from_le_bytes(read_array(&mut rest)?);
             let encoded = read_string(&mut rest)?;
-            let entry = Entry { version, item: Item::decode(encoded)?, encoded: encoded.into() };
-            catalog.entries.insert(name.to_vec(), entry);
+            if self.is_superseded(name, version, encoded) {
+                let entry = Entry { version, item: Item::decode(encoded)?, encoded: encoded.into() };
+                catalog.entries.insert(name.to_vec(), entry);
+            }
         }
         catalog.finish_change();
         Ok(catalog)

@@ -81,7 +81,7 @@ proptest! {
         first.merge(&b);
         first.merge(&c);
         second.merge(&a);
-        second.merge(&Catalog::decode(&b.encode()).unwrap());
+        second.merge(&second.decode_newer(&b.encode()).unwrap());
         prop_assert_eq!((first.digest(), first.encode()), (second.digest(), second.encode()));
     }
 

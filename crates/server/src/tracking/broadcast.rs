@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pycluster_store::prefix_map::PrefixMap;
+
 use crate::clients::TrackingId;
 
 /// The tracking client that changed a key, if any. NOLOOP needs it.
@@ -26,12 +28,9 @@ pub(crate) struct PrefixInvalidation {
 /// The table of tracked prefixes.
 #[derive(Debug, Default)]
 pub struct Prefixes {
-    states: BTreeMap<Box<[u8]>, PrefixState>,
-    /// The number of prefixes of each length. A key needs only one lookup per distinct length, regardless of
-    /// the number of prefixes.
-    lengths: BTreeMap<usize, usize>,
-    /// Whether any invalidations are pending.
-    pub has_pending: bool,
+    states: PrefixMap<PrefixState>,
+    /// The prefixes with pending invalidations.
+    pending: BTreeSet<Box<[u8]>>,
 }
 
 impl Prefixes {
@@ -44,11 +43,13 @@ impl Prefixes {
         self.states.is_empty()
     }
 
+    #[inline]
+    pub fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     pub fn add(&mut self, prefix: &[u8], client: TrackingId) {
-        if !self.states.contains_key(prefix) {
-            *self.lengths.entry(prefix.len()).or_default() += 1;
-        }
-        self.states.entry(prefix.into()).or_default().clients.insert(client);
+        self.states.get_or_insert_default(prefix).clients.insert(client);
     }
 
     pub fn remove(&mut self, prefix: &[u8], client: TrackingId) {
@@ -56,20 +57,16 @@ impl Prefixes {
         state.clients.remove(&client);
         if state.clients.is_empty() {
             self.states.remove(prefix);
-            if let Some(count) = self.lengths.get_mut(&prefix.len()) {
-                *count -= 1;
-                if *count == 0 {
-                    self.lengths.remove(&prefix.len());
-                }
-            }
+            self.pending.remove(prefix);
         }
     }
 
     /// Records a changed key for every prefix that matches it.
     pub fn record_change(&mut self, key: &[u8], writer: Writer) {
-        for length in self.lengths.keys().take_while(|length| **length <= key.len()) {
-            let Some(state) = self.states.get_mut(&key[..*length]) else { continue };
-            self.has_pending = true;
+        self.states.for_each_match(key, |prefix, state| {
+            if state.changed.is_empty() {
+                self.pending.insert(prefix.into());
+            }
             match state.changed.get_mut(key) {
                 Some(known) if *known == writer => {}
                 Some(known) => *known = None,
@@ -77,18 +74,16 @@ impl Prefixes {
                     state.changed.insert(key.into(), writer);
                 }
             }
-        }
+        });
     }
 
     /// Takes the pending invalidations, in prefix order.
     pub(crate) fn take_pending(&mut self) -> Vec<PrefixInvalidation> {
-        self.has_pending = false;
-        let changed = self.states.values_mut().filter(|state| !state.changed.is_empty());
-        changed
-            .map(|state| PrefixInvalidation {
-                clients: state.clients.iter().copied().collect(),
-                changed: std::mem::take(&mut state.changed),
-            })
-            .collect()
+        let invalidations = std::mem::take(&mut self.pending).into_iter().filter_map(|prefix| {
+            let state = self.states.get_mut(&prefix)?;
+            let clients = state.clients.iter().copied().collect();
+            Some(PrefixInvalidation { clients, changed: std::mem::take(&mut state.changed) })
+        });
+        invalidations.collect()
     }
 }

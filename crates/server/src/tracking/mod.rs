@@ -115,7 +115,7 @@ impl Tracking {
     /// Returns whether any invalidation waits for the end of the batch.
     #[inline]
     pub(crate) fn has_pending(&self) -> bool {
-        self.prefixes.has_pending || !self.postponed.is_empty()
+        self.prefixes.has_pending() || !self.postponed.is_empty()
     }
 
     /// Returns whether a change to `key` may need an invalidation.

@@ -45,18 +45,22 @@ impl Keyspace {
         limit_us: u64,
     ) -> pycluster_search::Result<bool> {
         let Some(index) = self.search.index_mut(name)?.complete_index_mut() else { return Ok(true) };
-        let mut start_us = None;
+        let (mut start_us, mut is_complete) = (None, true);
         while let Some(key) = index.due_key(now_ms) {
             let now_us = monotonic_us();
             if now_us - *start_us.get_or_insert(now_us) > limit_us {
-                return Ok(false);
+                is_complete = false;
+                break;
             }
             match self.databases[INDEXED_DB].find(&self.hasher.hash_key(&key)) {
                 Some(entry) => with_document(entry, now_ms, |document| index.update(&key, document)),
                 None => index.update(&key, None),
             }
         }
-        Ok(true)
+        if start_us.is_some() {
+            self.search.update_pending_work();
+        }
+        Ok(is_complete)
     }
 
     /// Returns the keys that a complete index with this definition would contain at `now_ms`, or fail to index.
@@ -79,6 +83,9 @@ impl Keyspace {
 
     /// Estimates the memory that the indexes that are being built still need.
     pub fn rebuild_reserve_bytes(&self) -> u64 {
+        if !self.search.is_backfilling() {
+            return 0;
+        }
         let database = &self.databases[INDEXED_DB];
         let reserves = self
             .search
@@ -118,8 +125,9 @@ impl Keyspace {
             }
             live.end_backfill_slice(&has_time, retired);
             if !has_time() {
-                return;
+                break;
             }
         }
+        self.search.update_pending_work();
     }
 }

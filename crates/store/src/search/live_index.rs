@@ -106,20 +106,19 @@ impl LiveIndex {
         self.backfill.as_mut().and_then(|backfill| backfill.previous.as_mut()).unwrap_or(&mut self.index)
     }
 
-    /// With `defers_vectors`, the vectors of a new document remain pending.
+    /// Indexes a key that has one of the prefixes. With `defers_vectors`, the vectors of a new document remain
+    /// pending.
     pub(super) fn update(&mut self, key: &[u8], document: Option<Document<'_>>, defers_vectors: bool) {
-        if self.definition().matches_key(key) {
-            let update = |index: &mut Index| {
-                if defers_vectors && !index.contains(key) {
-                    index.backfill(key, document);
-                } else {
-                    index.update(key, document);
-                }
-            };
-            update(&mut self.index);
-            if let Some(previous) = self.backfill.as_mut().and_then(|backfill| backfill.previous.as_mut()) {
-                update(previous);
+        let update = |index: &mut Index| {
+            if defers_vectors && !index.contains(key) {
+                index.backfill(key, document);
+            } else {
+                index.update(key, document);
             }
+        };
+        update(&mut self.index);
+        if let Some(previous) = self.backfill.as_mut().and_then(|backfill| backfill.previous.as_mut()) {
+            update(previous);
         }
     }
 

@@ -3,6 +3,7 @@
 //! The [`Catalog`] holds the definitions, and is saved and replicated with the keys. The indexes are derived
 //! data: each node builds its own, and `keyspace/indexing.rs` keeps them up to date.
 
+mod coverage;
 mod documents;
 mod live_index;
 mod saved;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 use pycluster_search::{Catalog, Cursors, Document, Index};
 use pycluster_system::clock::monotonic_us;
 
+use coverage::Coverage;
+
 /// The only database that is indexed, as in Redis.
 pub const INDEXED_DB: usize = 0;
 /// The auxiliary RDB field that holds the encoded catalog.
@@ -31,6 +34,11 @@ pub struct Search {
     catalog: Catalog,
     /// One for each definition in the catalog, sorted by name.
     indexes: Vec<LiveIndex>,
+    coverage: Coverage,
+    /// Whether any index has a backfill. Like the next field, it spares each request a scan of all indexes.
+    is_backfilling: bool,
+    /// Whether any index may have vectors of removed documents.
+    has_stale_vectors: bool,
     /// Dropped and replaced indexes, which are freed incrementally.
     retired: Vec<Index>,
     /// The indexes whose graphs the snapshot in progress has yet to write.
@@ -77,12 +85,23 @@ impl Search {
 
     /// Returns whether an index has a prefix that matches the key.
     pub fn covers(&self, db: usize, key: &[u8]) -> bool {
-        db == INDEXED_DB && self.indexes.iter().any(|index| index.definition().matches_key(key))
+        db == INDEXED_DB && self.coverage.index_names(key).next().is_some()
     }
 
     /// Updates all indexes with a key's current value, or with `None` if it has no indexable value.
     pub fn update(&mut self, key: &[u8], document: Option<Document<'_>>) {
-        self.indexes.iter_mut().for_each(|index| index.update(key, document, self.defers_vectors));
+        for name in self.coverage.index_names(key) {
+            let position = self.indexes.binary_search_by(|live| live.name.cmp(name));
+            let live = &mut self.indexes[position.expect("every covering index exists")];
+            live.update(key, document, self.defers_vectors);
+            self.has_stale_vectors |= live.index.has_stale_vectors();
+        }
+    }
+
+    /// Records which background work remains, after indexes were changed other than by [`Self::update`].
+    pub(crate) fn update_pending_work(&mut self) {
+        self.is_backfilling = self.indexes.iter().any(LiveIndex::is_backfilling);
+        self.has_stale_vectors = self.indexes.iter().any(|live| live.index.has_stale_vectors());
     }
 
     /// Inserts deferred vectors for about `limit_us`. Returns true if none remains in an index that answers
@@ -105,28 +124,46 @@ impl Search {
         let mut old = std::mem::take(&mut self.indexes).into_iter().peekable();
         for (name, definition) in catalog.indexes() {
             while let Some(dropped) = old.next_if(|index| index.name.as_slice() < name) {
-                dropped.retire(&mut self.retired);
+                self.retire(dropped);
             }
-            self.indexes.push(match old.next_if(|index| index.name == name) {
-                Some(index) if index.definition() == definition => index,
-                Some(index) => index.redefine(Arc::clone(definition), cause, &mut self.retired),
+            let live = match old.next_if(|index| index.name == name) {
+                Some(index) if index.definition() == definition => {
+                    self.indexes.push(index);
+                    continue;
+                }
+                Some(index) => {
+                    self.coverage.remove(&index);
+                    index.redefine(Arc::clone(definition), cause, &mut self.retired)
+                }
                 None => LiveIndex::new(name, Arc::clone(definition), cause),
-            });
+            };
+            self.coverage.add(&live);
+            self.indexes.push(live);
         }
-        old.for_each(|dropped| dropped.retire(&mut self.retired));
+        old.for_each(|dropped| self.retire(dropped));
+        self.update_pending_work();
         self.cursors.retain_indexes(|name| catalog.resolve(name).is_ok());
         self.catalog = catalog;
     }
 
-    /// Merges an encoded catalog into this one. Returns whether it has changed.
+    fn retire(&mut self, live: LiveIndex) {
+        self.coverage.remove(&live);
+        live.retire(&mut self.retired);
+    }
+
+    /// Merges an encoded catalog into this one. If that changes it, returns the entries that were newer.
     ///
     /// # Errors
     /// Fails if `encoded` is invalid.
-    pub fn merge_catalog(&mut self, encoded: &[u8], cause: BackfillCause) -> pycluster_search::Result<bool> {
-        let mut catalog = self.catalog.clone();
-        let has_changed = catalog.merge(&Catalog::decode(encoded)?);
+    pub fn merge_catalog(
+        &mut self,
+        encoded: &[u8],
+        cause: BackfillCause,
+    ) -> pycluster_search::Result<Option<Catalog>> {
+        let (mut catalog, newer) = (self.catalog.clone(), self.catalog.decode_newer(encoded)?);
+        let has_changed = catalog.merge(&newer);
         self.set_catalog(catalog, cause);
-        Ok(has_changed)
+        Ok(has_changed.then_some(newer))
     }
 
     /// Drops all indexes if `db` is the indexed database.
@@ -140,7 +177,8 @@ impl Search {
 
     /// Drops all indexes without leaving tombstones. Returns the previous catalog.
     pub(crate) fn take_catalog(&mut self) -> Catalog {
-        std::mem::take(&mut self.indexes).into_iter().for_each(|index| index.retire(&mut self.retired));
+        std::mem::take(&mut self.indexes).into_iter().for_each(|index| self.retire(index));
+        self.update_pending_work();
         std::mem::take(&mut self.catalog)
     }
 
@@ -151,7 +189,7 @@ impl Search {
     }
 
     pub fn is_backfilling(&self) -> bool {
-        self.indexes.iter().any(LiveIndex::is_backfilling)
+        self.is_backfilling
     }
 
     /// Returns the index whose backfill has had the least time, so that a large index does not delay a small
@@ -164,7 +202,7 @@ impl Search {
     /// Returns whether [`Self::free_step`] has work.
     #[inline]
     pub(crate) fn has_retired(&self) -> bool {
-        !self.retired.is_empty() || self.indexes.iter().any(|live| live.index.has_stale_vectors())
+        !self.retired.is_empty() || self.has_stale_vectors
     }
 
     /// Frees up to `budget` documents of retired indexes, or else one vector of a removed document.
@@ -173,6 +211,11 @@ impl Search {
             self.retired.pop_if(|index| index.free_step(budget));
         } else if let Some(live) = self.indexes.iter_mut().find(|live| live.index.has_stale_vectors()) {
             live.index.remove_stale_vector();
+            if !live.index.has_stale_vectors() {
+                self.update_pending_work();
+            }
+        } else {
+            self.has_stale_vectors = false;
         }
     }
 }

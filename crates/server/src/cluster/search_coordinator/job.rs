@@ -225,7 +225,7 @@ fn synchronize(shards: &mut Shards<'_>, mut merged: Catalog) -> Result<(), Failu
     let digests: Vec<u64> = replies.iter().map(|reply| reply.catalog_digest).collect();
     for reply in replies {
         if reply.catalog_digest != merged.digest() {
-            merged.merge(&Catalog::decode(&reply.result.map_err(CommandError::new)?)?);
+            merged.merge(&merged.decode_newer(&reply.result.map_err(CommandError::new)?)?);
         }
     }
     let outdated: Vec<usize> =
