@@ -3,21 +3,15 @@
 A node's silence counts from the moment that a request has left this process, and restarts whenever a transfer
 makes progress. All other time, such as a wait for a connection or for the GIL, counts only towards the end.
 
-Silence is the sum of the planned lengths of waits that found no data. A suspension therefore adds at most one
-short wait, even if it stops the node too.
+:mod:`~pycluster.client.silence` decides what counts as silence.
 """
-
-from typing import Final
 
 import attrs
 
+from pycluster.client import silence
 from pycluster.client.address import Address
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.runtime import clock
-
-SHORT_WAIT_MS: Final = 200
-LONG_WAIT_MS: Final = 1_000
-"""The length of each wait while a command may still block on the server for this long."""
 
 
 @attrs.define(eq=False)
@@ -58,10 +52,15 @@ class TimeLimit:
     def next_wait_ms(self, silent_ms: int, now_ms: int) -> int:
         """Return how long to wait next for a node that has been silent for ``silent_ms``.
 
-        Add the result to the silence if nothing arrives. If it is not positive, check the socket a last time.
+        If the result is not positive, check the socket a last time.
         """
-        wait_ms = LONG_WAIT_MS if self.block_ms - silent_ms >= LONG_WAIT_MS else SHORT_WAIT_MS
-        return min(wait_ms, self.silence_ms - silent_ms, self.end_ms - now_ms)
+        return silence.next_wait_ms(
+            silent_ms,
+            limit_ms=self.silence_ms,
+            block_ms=self.block_ms,
+            timeout_ms=self.end_ms - self.start_ms,
+            left_ms=self.end_ms - now_ms,
+        )
 
     def for_step(self, silence_ms: int, block_ms: int = 0) -> TimeLimit:
         """Return the limit of a step that tolerates another length of silence."""
@@ -75,12 +74,14 @@ class TimeLimit:
         return TimeLimit(self.start_ms, silence_ms, self.end_ms, self.is_fail_fast, self.block_ms, spent_ms)
 
     def is_local(self, silent_ms: int) -> bool:
-        """Return whether a timeout after ``silent_ms`` of silence is local.
-
-        It is if the end of the call has cut the wait short, unless nodes were silent for most of the call.
-        """
-        half_ms = max(1, (self.end_ms - self.start_ms + self.block_ms) // 2)
-        return silent_ms < min(self.silence_ms, half_ms - self.spent_ms)
+        """Return whether a timeout after ``silent_ms`` of silence is local."""
+        return silence.is_local(
+            silent_ms,
+            limit_ms=self.silence_ms,
+            block_ms=self.block_ms,
+            spent_ms=self.spent_ms,
+            duration_ms=max(self.end_ms, clock.monotonic_ms()) - self.start_ms,
+        )
 
     def timeout_error(
         self, waited_for: str, address: Address | None, silent_ms: int, *, maybe_executed: bool

@@ -37,7 +37,8 @@ class Call(CallTimer):
     ) -> None:
         self.address, self.payload = address, payload
         self.binary, self.repeatable = binary, repeatable
-        self.progress_ms, self.end_ms, self.limit_ms = now_ms, end_ms, limit_ms
+        self.start_ms = self.progress_ms = now_ms
+        self.end_ms, self.limit_ms = end_ms, limit_ms
 
     @property
     def is_batch(self) -> bool:
@@ -78,7 +79,7 @@ class PipelinedCall(Call):
     ) -> None:
         self.address, self.payload, self.binary_flags = address, payload, binary_flags
         self.progress_ms, self.end_ms, self.limit_ms = timer.progress_ms, timer.end_ms, timer.limit_ms
-        self.spent_ms, self.is_fail_fast = timer.spent_ms, timer.is_fail_fast
+        self.start_ms, self.spent_ms, self.is_fail_fast = timer.start_ms, timer.spent_ms, timer.is_fail_fast
         self.positions = positions or []
         self.replies: list[Any] = []
 

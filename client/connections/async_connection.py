@@ -16,7 +16,6 @@ from pycluster.client.connections.channel import Channel
 from pycluster.client.connections.dialing import resolve_numeric
 from pycluster.client.connections.handshake import check_admitted, handshake_steps
 from pycluster.client.connections.readiness import READABLE, WRITABLE, wait_ready
-from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS, unacknowledged_bytes
 from pycluster.client.errors import (
     ClusterError,
@@ -54,7 +53,7 @@ class AsyncConnection(Channel):
         """
         limit_ms, latency = timer.limit_ms, options.latency
         round_trip_ms = min(options.connect_timeout_ms, limit_ms // 2 + 1)
-        timer.record_progress(monotonic_ms())
+        timer.start_attempt(monotonic_ms())
         try:
             timer.limit_ms, timer.waited_ms = round_trip_ms, 0
             connection = await cls._open_unix(address, options, timer)
@@ -150,7 +149,7 @@ class AsyncConnection(Channel):
             DeadlineExceededError: the call's timer expired.
             ProtocolError: the server sent an invalid reply.
         """
-        call.record_progress(now_ms := monotonic_ms())
+        call.start_attempt(now_ms := monotonic_ms())
         if call.is_expired(now_ms):
             raise call.timeout_error("the command to be sent", self.address)
         try:
@@ -211,17 +210,19 @@ class AsyncConnection(Channel):
             self.abort()  # the server would read the next command as part of this one
             raise
 
-    async def call_many(
-        self, commands: Sequence[Sequence[Argument]], timeout_ms: int, silence: PoolSilence | None = None
-    ) -> list[Any]:
+    async def call_many(self, commands: Sequence[Sequence[Argument]], timeout_ms: int) -> list[Any]:
+        """Like :meth:`call_many_within`, with a timeout."""
+        return await self.call_many_within(commands, CallTimer.after(timeout_ms))
+
+    async def call_many_within(self, commands: Sequence[Sequence[Argument]], timer: CallTimer) -> list[Any]:
         """Pipeline ``commands`` and return their replies in order, including error replies.
 
         Raises the same errors as :meth:`request`. Any exception, including a cancellation, aborts the
         connection.
         """
         payload = b"".join(map(pack, commands))
-        call = PipelinedCall(self.address, payload, bytes(len(commands)), CallTimer.after(timeout_ms))
-        call.pool_silence = silence
+        call = PipelinedCall(self.address, payload, bytes(len(commands)), timer)
+        call.pool_silence, call.block_ms = timer.pool_silence, timer.block_ms
         try:
             await self.request(call)
         except BaseException:
@@ -233,7 +234,7 @@ class AsyncConnection(Channel):
         """Return the next push message, or None on timeout. Raises ConnectionLostError or ProtocolError."""
         with anyio.move_on_after(timeout_s):
             while (message := self.next_push()) is None:
-                await self._wait(READABLE, CallTimer.after(FOREVER_MS))
+                await self._wait(READABLE, CallTimer.after(FOREVER_MS, block_ms=FOREVER_MS))
                 self.receive()
             return message
         self.receive()  # a timeout of zero cancels the wait even if data has arrived

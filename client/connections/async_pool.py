@@ -1,17 +1,16 @@
 """A per-node connection pool shared by tasks."""
 
-from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import anyio
-import attrs
 
 from pycluster.client.address import Address
 from pycluster.client.connections.async_connection import AsyncConnection
 from pycluster.client.connections.async_spares import SpareConnections
 from pycluster.client.connections.async_timer import CallTimer
-from pycluster.client.connections.entries import PoolEntries, PoolEntry
+from pycluster.client.connections.entries import PoolEntry
+from pycluster.client.connections.fair_entries import FairEntries, Waiter
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
 from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import (
@@ -22,19 +21,26 @@ from pycluster.client.errors import (
 from pycluster.client.events import Reconnected
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.routing.router import Router
-from pycluster.client.time_limit import SHORT_WAIT_MS
 from pycluster.runtime.clock import monotonic_ms
 
 AsyncBorrowed = list[PoolEntry[AsyncConnection]]
 """Holds the pool entry that a command has borrowed. Contains at most one item."""
 
 
-@attrs.frozen(eq=False)
-class _Waiter:
-    """A task waiting for a free pool entry."""
+class _TaskWakeup:
+    """Ends the current or next sleep of one task."""
 
-    borrowed: AsyncBorrowed
-    served: anyio.Event = attrs.field(factory=anyio.Event)
+    def __init__(self) -> None:
+        self._event = anyio.Event()
+
+    def set(self) -> None:
+        self._event.set()
+
+    async def wait(self, timeout_s: float) -> None:
+        with anyio.move_on_after(timeout_s):
+            await self._event.wait()
+        if self._event.is_set():
+            self._event = anyio.Event()
 
 
 class AsyncConnectionPool:
@@ -51,10 +57,7 @@ class AsyncConnectionPool:
     ) -> None:
         self.address, self.silence, self._is_unbounded = address, PoolSilence(), is_unbounded
         self._router, self._options, self._spares = router, router.options, spares
-        self._waiters: deque[_Waiter] = deque()
-        self._entries: PoolEntries[AsyncConnection] = PoolEntries(
-            router.options.pool_size_max, self._serve_waiters
-        )
+        self._entries: FairEntries[AsyncConnection] = FairEntries(router.options.pool_size_max)
         self._closed = False
         self._broken = False  # a connection has failed since the last connect
 
@@ -73,7 +76,7 @@ class AsyncConnectionPool:
             DeadlineExceededError: no connection became free in time.
             AuthenticationError, LoadingError: see :meth:`AsyncConnection.open`.
         """
-        if self._waiters or not self._entries.try_acquire(borrowed):
+        if self._entries.waiters or not self._entries.try_acquire(borrowed):
             if self._is_unbounded:
                 self._entries.grow(borrowed)
             else:
@@ -112,44 +115,47 @@ class AsyncConnectionPool:
         Raises:
             ClusterError: see :meth:`acquire` and :meth:`AsyncConnection.call_many`.
         """
-        timer = CallTimer.after(timeout_ms or self._options.timeout_ms)
+        timer = CallTimer.after(timeout_ms or self._options.timeout_ms, block_ms)
         timer.pool_silence = None if block_ms else self.silence
         connection = borrowed[0].connection if borrowed else await self.acquire(borrowed, timer)
         assert connection is not None
-        return await connection.call_many(commands, timer.end_ms - monotonic_ms(), timer.pool_silence)
+        return await connection.call_many_within(commands, timer)
 
     async def _wait(self, borrowed: AsyncBorrowed, timer: CallTimer) -> None:
         """Wait for a free entry. Waiters are served in FIFO order."""
-        waiter = _Waiter(borrowed)
         # A caller that arrives during an outage is the probe, and must get its turn.
         is_probe, earlier_silence_ms = self._router.has_outage(self.address), self.silence.total_ms
-        end_ms = self._options.latency.queue_end_ms(monotonic_ms(), timer.end_ms)
-        self._waiters.append(waiter)
+
+        def is_down() -> bool:
+            is_silent = self.silence.since(earlier_silence_ms) >= timer.limit_ms
+            return is_silent or (not is_probe and self._router.has_outage(self.address))
+
+        end_ms, wakeup = self._options.latency.queue_end_ms(monotonic_ms(), timer.end_ms), _TaskWakeup()
+        gives_up = is_down if timer.is_fail_fast else None
+        waiter = Waiter[AsyncConnection](wakeup.set, end_ms, gives_up, self._is_suspect)
         try:
-            while not waiter.served.is_set():
-                with anyio.move_on_after(min(end_ms - monotonic_ms(), SHORT_WAIT_MS) / 1_000):
-                    await waiter.served.wait()
-                timer.silent_ms = self.silence.since(earlier_silence_ms)
-                has_outage = not is_probe and self._router.has_outage(self.address)
-                if timer.is_fail_fast and (timer.silent_ms >= timer.limit_ms or has_outage):
-                    timer.charge(timer.limit_ms)  # so that it is not retried
-                    raise ConnectionFailedError(self.address, "the node is unavailable")
-                if monotonic_ms() >= end_ms:
-                    waited_for = FREE_CONNECTION if timer.is_local else "an unavailable node"
-                    raise timer.timeout_error(waited_for, self.address)
+            self._entries.join(waiter)
+            while (sleep_ms := self._entries.next_sleep_ms(waiter, borrowed)) > 0:
+                await wakeup.wait(sleep_ms / 1_000)
+        finally:
+            self._entries.leave(waiter)
+        timer.silent_ms = self.silence.since(earlier_silence_ms)
+        try:
+            if timer.is_fail_fast and is_down():
+                timer.charge(timer.limit_ms)  # so that it is not retried
+                raise ConnectionFailedError(self.address, "the node is unavailable")
+            if monotonic_ms() >= end_ms:
+                waited_for = FREE_CONNECTION if timer.is_local else "an unavailable node"
+                raise timer.timeout_error(waited_for, self.address)
         except ClusterError:
             if borrowed:
                 self.release(borrowed)
             raise
-        finally:
-            if not waiter.served.is_set():
-                self._waiters.remove(waiter)
         timer.charge(timer.silent_ms)
         timer.silent_ms = 0
 
-    def _serve_waiters(self) -> None:
-        while self._waiters and self._entries.try_acquire(self._waiters[0].borrowed):
-            self._waiters.popleft().served.set()
+    def _is_suspect(self) -> bool:
+        return self.silence.since(0) > 0 or self._router.has_outage(self.address)
 
     def release(self, borrowed: AsyncBorrowed) -> None:
         """Return a connection to the pool. All of its replies must have been read."""
@@ -174,12 +180,13 @@ class AsyncConnectionPool:
     def close(self) -> None:
         """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
         self._closed = True
+        self._entries.close()
         self.drop_idle()
 
     def abandon(self, keep: Callable[[AsyncConnection], None]) -> None:
         """Pass each idle connection to ``keep``, in a forked child or after the event loop has closed."""
         self._closed = True
-        self._waiters.clear()
+        self._entries.waiters.clear()
         taken: AsyncBorrowed = []
         while self._entries.try_acquire(taken) and (connection := taken[-1].connection) is not None:
             taken[-1].connection = None

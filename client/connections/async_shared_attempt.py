@@ -1,6 +1,7 @@
 """Lets one task open a connection, or fetch the slot table, on behalf of all tasks that need it."""
 
 from collections.abc import Awaitable, Callable
+from typing import Final
 
 import anyio
 
@@ -8,6 +9,9 @@ from pycluster.client.address import Address
 from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.errors import ClusterError, DeadlineExceededError
 from pycluster.runtime.clock import monotonic_ms
+
+RECHECK_MS_MIN: Final = 50
+"""The shortest sleep of a waiting task. The attempt's silence grows only at the end of each of its steps."""
 
 
 class _Attempt:
@@ -73,12 +77,13 @@ class SharedAttempt:
             attempt.done.set()
 
     async def _follow(self, attempt: _Attempt, timer: CallTimer) -> None:
-        timer.record_progress(monotonic_ms())
+        timer.start_attempt(monotonic_ms())
         while not attempt.done.is_set():
             now_ms = monotonic_ms()
             if timer.is_expired(now_ms):
                 raise timer.timeout_error(self._waited_for, self._address)
-            with anyio.move_on_after(timer.step_ms(now_ms) / 1_000):
+            sleep_ms = min(max(timer.limit_ms - timer.silent_ms, RECHECK_MS_MIN), timer.end_ms - now_ms)
+            with anyio.move_on_after(sleep_ms / 1_000):
                 await attempt.done.wait()
             timer.silent_ms = min(attempt.timer.silent_ms, monotonic_ms() - timer.progress_ms)
         if attempt.error is not None and (attempt.limit_ms >= timer.limit_ms or not timer.silent_ms):

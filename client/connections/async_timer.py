@@ -1,52 +1,52 @@
 """The time limits of an async call, which tell a silent node from a delay in this process.
 
-A node's silence is counted in steps. A step counts only if nothing has arrived by its end, and only for its
-planned length. A blocked event loop or a suspended process therefore adds at most one step, even if the node
-was suspended too, and a step is at most half of the limit.
+Each short wait for a node is a *step*. :mod:`~pycluster.client.silence` decides what counts as silence.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final
 
 import anyio
 
+from pycluster.client import silence
 from pycluster.client.address import Address
 from pycluster.client.connections.silence import PoolSilence
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.runtime.clock import monotonic_ms
 
-STEP_MS_MAX: Final = 500
 
-
-class CallTimer:
+class CallTimer(silence.Silence):
     """Limits the total duration of a call, and separately the silence of its node.
 
     Attributes:
+        start_ms: The start of the call.
         end_ms: The deadline of the whole call.
         limit_ms: How long the node may be silent.
+        block_ms: The part of ``limit_ms`` for which the commands may block on the server.
         progress_ms: When the request was sent, or when the node last made progress.
-        silent_ms: The silence that has been counted since ``progress_ms``.
-        spent_ms: The earlier silences and the backoff delays of the call.
+        spent_ms: The silence and backoff of earlier attempts.
         waited_ms: The length of all steps, including those that ended with progress.
         is_fail_fast: Whether the caller has a fallback, and so leaves a queue during an outage.
         pool_silence: Reports the steps to the callers that are queued for the same pool.
     """
 
     # Class-level defaults keep construction cheap.
-    silent_ms = 0
+    block_ms = 0
     spent_ms = 0
     waited_ms = 0
     is_fail_fast = False
     pool_silence: PoolSilence | None = None
 
     def __init__(self, now_ms: int, end_ms: int, limit_ms: int) -> None:
-        self.progress_ms, self.end_ms, self.limit_ms = now_ms, end_ms, limit_ms
+        self.start_ms = self.progress_ms = now_ms
+        self.end_ms, self.limit_ms = end_ms, limit_ms
 
     @staticmethod
-    def after(timeout_ms: int) -> CallTimer:
+    def after(timeout_ms: int, block_ms: int = 0) -> CallTimer:
         """Return a timer whose deadline and limit are both ``timeout_ms``."""
         now_ms = monotonic_ms()
-        return CallTimer(now_ms, now_ms + timeout_ms, timeout_ms)
+        timer = CallTimer(now_ms, now_ms + timeout_ms, max(1, timeout_ms))
+        timer.block_ms = block_ms
+        return timer
 
     @property
     def charged_ms(self) -> int:
@@ -66,18 +66,29 @@ class CallTimer:
         """Return the time after which no retry starts."""
         return min(self.end_ms, now_ms + max(0, self.limit_ms))
 
+    def start_attempt(self, now_ms: int) -> None:
+        """Start to wait for a connection or a reply. The silence of a failed attempt remains charged."""
+        self.spent_ms += self.silent_ms
+        self.record_progress(now_ms)
+
     def record_progress(self, now_ms: int) -> None:
         """End the current silence."""
-        self.spent_ms += self.silent_ms
-        self.silent_ms, self.progress_ms = 0, now_ms
+        self.end_silence()
+        self.progress_ms = now_ms
 
-    def count_silence(self, start_ms: int, end_ms: int) -> None:
-        """Count a step, except for its part before the last progress."""
-        self.silent_ms += max(0, end_ms - max(start_ms, self.progress_ms))
+    def count_step(self, start_ms: int, due_ms: int, now_ms: int) -> int:
+        """Count a step that has found no data, except for its part before the last progress."""
+        return self.count_wait(max(start_ms, self.progress_ms), due_ms, now_ms, self.limit_ms)
 
     def step_ms(self, now_ms: int) -> int:
         """Return the length of the next step."""
-        return min(STEP_MS_MAX, self.limit_ms // 2 + 1, self.limit_ms - self.silent_ms, self.end_ms - now_ms)
+        return silence.next_wait_ms(
+            self.silent_ms,
+            limit_ms=self.limit_ms,
+            block_ms=self.block_ms,
+            timeout_ms=self.end_ms - self.start_ms,
+            left_ms=self.end_ms - now_ms,
+        )
 
     def is_expired(self, now_ms: int) -> bool:
         """Return whether the call has reached its deadline, or the silence its limit."""
@@ -85,11 +96,14 @@ class CallTimer:
 
     @property
     def is_local(self) -> bool:
-        """Whether a timeout would be local, which it is unless the cluster has used most of the time.
-
-        The whole limit cannot be required: if it equals the timeout, the deadline always comes first.
-        """
-        return self.spent_ms + 2 * self.silent_ms <= self.limit_ms
+        """Whether a timeout would be local."""
+        return silence.is_local(
+            self.silent_ms,
+            limit_ms=self.limit_ms,
+            block_ms=self.block_ms,
+            spent_ms=self.spent_ms,
+            duration_ms=max(self.end_ms, monotonic_ms()) - self.start_ms,
+        )
 
     def timeout_error(
         self, waited_for: str, address: Address | None, *, maybe_executed: bool = False
@@ -119,14 +133,14 @@ class CallTimer:
     def finish_step(self, start_ms: int, step_ms: int, *, has_progressed: bool) -> None:
         """Record the outcome of a step that was planned to take ``step_ms``."""
         now_ms = monotonic_ms()
-        end_ms = min(now_ms, start_ms + step_ms)
-        self.waited_ms += end_ms - start_ms
         if has_progressed:
+            self.waited_ms += min(now_ms - start_ms, step_ms)
             self.record_progress(now_ms)
         else:
-            self.count_silence(start_ms, end_ms)
-        if self.pool_silence is not None:
-            if self.silent_ms:
-                self.pool_silence.count(max(start_ms, self.progress_ms), end_ms, self.silent_ms)
-            else:
-                self.pool_silence.record_progress(now_ms)
+            self.waited_ms += (added_ms := self.count_step(start_ms, start_ms + step_ms, now_ms))
+        if self.pool_silence is None:
+            return
+        if has_progressed or self.progress_ms > start_ms:
+            self.pool_silence.record_progress(self.progress_ms)
+        if not has_progressed:
+            self.pool_silence.report(max(start_ms, self.progress_ms), added_ms, self.silent_ms)

@@ -71,12 +71,12 @@ class AsyncioMultiplexer(Multiplexer):
         self._sending = False
         if self.closed and not self._queue:
             return
-        if not self._send() and not self.closed:
+        if not self._send():
             self._sending = True
             self._watch_writable()
 
     def _send_remaining(self) -> None:
-        if self._send() and not self.closed:
+        if self._send() and self._open:
             self._unwatch_writable()
             self._sending = False
 

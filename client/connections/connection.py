@@ -29,7 +29,8 @@ from pycluster.client.options import ClientOptions
 from pycluster.client.protocol import accelerator
 from pycluster.client.protocol.accelerator.pure.sockets import BlockingRecv
 from pycluster.client.protocol.resp import INCOMPLETE, Argument, pack
-from pycluster.client.time_limit import SHORT_WAIT_MS, TimeLimit
+from pycluster.client.silence import SHORT_WAIT_MS
+from pycluster.client.time_limit import TimeLimit
 from pycluster.client.unix_sockets import own_address
 from pycluster.runtime import clock
 lazy from pycluster.client.connections.tls import TlsSocket

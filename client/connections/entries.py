@@ -12,7 +12,6 @@ import sys
 import weakref
 from collections import deque
 from collections.abc import Callable
-from typing import Final
 
 from pycluster.client.connections.channel import Channel
 
@@ -56,17 +55,15 @@ class PoolEntries[C: Channel]:
 
     Args:
         count: The number of entries.
-        on_free: Called by :meth:`notify_free`.
 
     Attributes:
         take: Removes and returns the most recently used free entry. Raises IndexError if there is none.
         put: Frees an entry with a reusable connection, without calling :meth:`notify_free`.
     """
 
-    __slots__ = ("__weakref__", "_free", "_on_free", "put", "take")
+    __slots__ = ("__weakref__", "_free", "put", "take")
 
-    def __init__(self, count: int, on_free: Callable[[], None] | None = None) -> None:
-        self._on_free: Final = on_free
+    def __init__(self, count: int) -> None:
         # Entries with an open connection are on the right, empty entries on the left.
         self._free: deque[PoolEntry[C]] = deque()
         self._free.extend(PoolEntry(weakref.ref(self)) for _ in range(count))
@@ -133,9 +130,7 @@ class PoolEntries[C: Channel]:
                 self._free.popleft().retire()
 
     def notify_free(self) -> None:
-        """Report that an entry has become free."""
-        if self._on_free is not None:
-            self._on_free()
+        """Called when an entry has become free. A subclass hands it to a waiter."""
 
     def replace_leaked_entry(self) -> None:
         """Replace an entry that was garbage-collected instead of being returned."""

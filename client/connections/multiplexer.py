@@ -12,19 +12,23 @@ from typing import Any, Final
 
 from pycluster.client.connections.async_calls import Call
 from pycluster.client.connections.async_connection import AsyncConnection
-from pycluster.client.connections.async_timer import STEP_MS_MAX
 from pycluster.client.connections.channel import RECEIVES_PAST_DEADLINE_MAX
 from pycluster.client.connections.pool import IDLE_CHECK_AFTER_MS
 from pycluster.client.connections.tcp import REACHABILITY_CHECK_MS
 from pycluster.client.errors import NOT_RESPONDING, ClusterError, ConnectionFailedError, ConnectionLostError
 from pycluster.client.protocol.resp import INCOMPLETE
+from pycluster.client.silence import SHORT_WAIT_MS
 from pycluster.runtime.clock import monotonic_ms, monotonic_ns
 
 PAYLOAD_BYTES_MAX: Final = 65_536
 """Larger commands use a pooled connection, to avoid head-of-line blocking of small commands."""
 
+SEND_BYTES: Final = 262_144
+"""Queued commands are joined until they reach this size, so each byte is copied once however many wait."""
+
 CHECK_INTERVAL_MS_MIN: Final = 10
-"""Bounds the cost of checking for timeouts while thousands of calls expire one after another."""
+CALLS_PER_INTERVAL_MS: Final = 200
+"""A check for timeouts visits every call, so the shortest interval grows by 1 ms for this many calls."""
 
 NEVER_MS: Final = 1 << 62
 
@@ -49,12 +53,11 @@ class Multiplexer(ABC):
         self.closed = False
         self._connection = connection
         self._timeout_ms = timeout_ms
-        self._queue: list[Call] = []
+        self._queue: deque[Call] = deque()
         self._in_flight: deque[Call] = deque()
-        self._unsent = b""
-        self._progress_ms = (
-            0  # when the node last sent data that left a call waiting, or made room in a full send buffer
-        )
+        self._unsent: bytes | memoryview = b""
+        # When the node last sent data that left a call waiting, or made room in a full send buffer.
+        self._progress_ms = 0
         self._checked_ms, self._check_due_ms = 0, NEVER_MS
         self._abandoned: Call | None = None
         self._abandoned_receives = 0
@@ -114,6 +117,13 @@ class Multiplexer(ABC):
             self.close()
         return not self.closed
 
+    def catch_up(self, silent_ms: int) -> None:
+        """Count the silence that a task has measured on another node, if no task has read this connection."""
+        if self._checked_ms < self._check_due_ms <= (now_ms := monotonic_ms()):
+            for call in self._in_flight:
+                call.silent_ms = max(call.silent_ms, min(silent_ms, now_ms - call.progress_ms))
+            self._checked_ms = now_ms
+
     def _enqueue(self, call: Call) -> None:
         now_ms = call.progress_ms
         self._queue.append(call)
@@ -125,19 +135,15 @@ class Multiplexer(ABC):
         """Send the queued commands. If this returns False, call it again when the socket is writable."""
         try:
             was_full, now_ms = bool(self._unsent), monotonic_ns() // 1_000_000
-            if self._queue:
-                calls, self._queue = self._queue, []
-                self._in_flight += calls
-                for call in calls:
-                    call.progress_ms = now_ms
-                self._unsent += (
-                    calls[0].payload if len(calls) == 1 else b"".join([call.payload for call in calls])
-                )
-            if self._unsent:
-                sent = self._connection.send_some(self._unsent)
-                self._unsent = self._unsent[sent:] if sent < len(self._unsent) else b""
+            while self._unsent or self._queue:
+                unsent = self._unsent or self._dequeue(now_ms, was_full)
+                sent = self._connection.send_some(unsent)
                 if was_full and sent:
                     self._progress_ms = now_ms
+                if sent < len(unsent):
+                    self._unsent = memoryview(unsent)[sent:]
+                    break
+                self._unsent = b""
         except ConnectionFailedError as exc:
             # If there was only one command, it was not fully sent. If there were several, the first commands
             # may have been executed.
@@ -147,6 +153,24 @@ class Multiplexer(ABC):
             self.abort(self._connection_lost_error("interrupted"))
             raise
         return not self._unsent
+
+    def _dequeue(self, now_ms: int, was_full: bool) -> bytes:
+        """Move the next calls in flight, and return their commands.
+
+        If they have waited for a full send buffer, drop those that have been cancelled or have timed out.
+        """
+        queue, payloads, size = self._queue, [], 0
+        while queue and size < SEND_BYTES:
+            call = queue[0]
+            if not was_full or self._is_awaited(call):
+                self._in_flight.append(call)
+                payloads.append(call.payload)
+                size += len(call.payload)
+                if was_full:
+                    call.record_progress(now_ms)
+                call.progress_ms = now_ms
+            queue.popleft()  # last, so that an interruption cannot lose the call
+        return b"".join(payloads)
 
     def _receive(self) -> None:
         """Read the available data and deliver complete replies to their tasks."""
@@ -200,17 +224,18 @@ class Multiplexer(ABC):
         for call in calls if self._unsent else self._in_flight:
             if call.progress_ms < self._progress_ms:
                 call.record_progress(self._progress_ms)
-            call.count_silence(start_ms, min(now_ms, self._check_due_ms))
+            call.count_step(start_ms, self._check_due_ms, now_ms)
         silent_ms = calls[0].silent_ms if calls else 0
         self._check_reachable(silent_ms)
         self._fail_expired(calls, silent_ms, now_ms)
         if not self._in_flight and not self._queue:
             self._schedule_check(NEVER_MS)
             return
-        steps_ms = [STEP_MS_MAX, *(call.step_ms(now_ms) for call in calls if self._is_awaited(call))]
+        steps_ms = [SHORT_WAIT_MS, *(call.step_ms(now_ms) for call in calls if self._is_awaited(call))]
         if 2 * silent_ms < self._timeout_ms:
             steps_ms.append(self._timeout_ms // 2 - silent_ms)
-        self._schedule_check(now_ms + max(CHECK_INTERVAL_MS_MIN, min(steps_ms)))
+        interval_ms_min = CHECK_INTERVAL_MS_MIN + len(calls) // CALLS_PER_INTERVAL_MS
+        self._schedule_check(now_ms + max(interval_ms_min, min(steps_ms)))
 
     def _fail_expired(self, calls: list[Call], silent_ms: int, now_ms: int) -> None:
         """Fail calls as the class describes. The node has been silent for ``silent_ms``."""
@@ -256,7 +281,7 @@ class Multiplexer(ABC):
             self._close_socket()
         sent, unsent = tuple(self._in_flight), self._queue
         self._in_flight.clear()
-        self._queue = []
+        self._queue, self._unsent = deque(), b""
         for call in sent:
             self._fail(call, error)
         for call in unsent:

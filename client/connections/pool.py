@@ -114,7 +114,9 @@ class ConnectionPool:
             return limit.is_fail_fast and (is_silent or (not is_probe and self._has_outage(self.address)))
 
         end_ms = self._options.latency.queue_end_ms(limit.start_ms, limit.end_ms)
-        is_served = self._entries.acquire(borrowed, end_ms, lambda: self.closed or is_down())
+        is_served = self._entries.acquire(
+            borrowed, end_ms, is_down if limit.is_fail_fast else None, self._is_suspect
+        )
         silent_ms = self.silence.since(earlier_silence_ms)
         if is_down():
             silent_ms = limit.silence_ms
@@ -123,6 +125,9 @@ class ConnectionPool:
         if limit.is_local(silent_ms):
             raise DeadlineExceededError(FREE_CONNECTION, self.address, maybe_executed=False)
         raise limit.timeout_error("an unavailable node", self.address, silent_ms, maybe_executed=False)
+
+    def _is_suspect(self) -> bool:
+        return self.silence.since(0) > 0 or self._has_outage(self.address)
 
     def has_idle_connection(self) -> bool:
         """Return whether :meth:`acquire` would probably neither wait nor connect."""
@@ -184,6 +189,7 @@ class ConnectionPool:
     def close(self) -> None:
         """Close idle connections now and borrowed ones on release. Waiting callers get an error."""
         self.closed = True
+        self._entries.close()
         self._entries.close_idle_connections()
 
     def abandon(self) -> None:

@@ -1,5 +1,10 @@
 """The silence of a node on all connections of a pool, by which a queued caller detects an outage."""
 
+from typing import Final
+
+REPORTED_WAIT_MS_MAX: Final = 500
+"""Caps what one stalled wait adds, because the queued callers may have a shorter limit than the holder."""
+
 
 class PoolSilence:
     """Adds up the waits of a pool's connections that found no data. Concurrent waits count once.
@@ -18,12 +23,16 @@ class PoolSilence:
     def __init__(self) -> None:
         self.total_ms = self._total_at_progress_ms = self._counted_until_ms = self._longest_ms = 0
 
+    def report(self, start_ms: int, added_ms: int, unanswered_ms: int) -> None:
+        """Like :meth:`count`, with the result of ``Silence.count_wait``."""
+        self.count(start_ms, start_ms + min(added_ms, REPORTED_WAIT_MS_MAX), unanswered_ms)
+
     def count(self, start_ms: int, end_ms: int, unanswered_ms: int) -> None:
         """Count a wait that has found no data.
 
         Args:
             start_ms: The start of the wait.
-            end_ms: Its planned end, which excludes any stall.
+            end_ms: The end of the part that counts as silence.
             unanswered_ms: The silence that this request has measured, including this wait.
         """
         self._longest_ms = max(self._longest_ms, unanswered_ms)

@@ -1,13 +1,17 @@
 """A multiplexed connection for trio. The waiting tasks take turns reading replies for all of them."""
 
 import contextlib
+from functools import partial
 from typing import Any
 
 import outcome
 import trio
 
 from pycluster.client.connections.async_calls import Call
-from pycluster.client.connections.multiplexer import Multiplexer
+from pycluster.client.connections.async_connection import AsyncConnection
+from pycluster.client.connections.async_timer import CallTimer
+from pycluster.client.connections.multiplexer import NEVER_MS, Multiplexer
+from pycluster.client.connections.readiness import WRITABLE, wait_ready
 from pycluster.client.errors import ClusterError
 from pycluster.runtime.clock import monotonic_ms
 
@@ -36,6 +40,10 @@ class TrioMultiplexer(Multiplexer):
     _sending = False
     _reading: trio.CancelScope | None = None
     """The scope in which a task waits for data until the next check for timeouts."""
+
+    def __init__(self, connection: AsyncConnection, timeout_ms: int) -> None:
+        super().__init__(connection, timeout_ms)
+        self._parked: dict[_Waiter, None] = {}
 
     def _schedule_check(self, due_ms: int) -> None:
         self._check_due_ms = due_ms
@@ -81,16 +89,22 @@ class TrioMultiplexer(Multiplexer):
         try:
             if self._in_flight:
                 await trio.lowlevel.cancel_shielded_checkpoint()
-            while not self._send() and not self.closed:
-                # Shield from cancellation: other tasks' commands are partly sent and must be completed.
-                with trio.CancelScope(shield=True, deadline=trio.current_time() + self._timeout_ms / 1_000):
-                    # the connection was closed in the meantime
-                    with contextlib.suppress(trio.ClosedResourceError):
-                        await trio.lowlevel.wait_writable(self._connection)
-                    continue
-                self.abort(self._connection_lost_error("the node stopped reading from the connection"))
+            while not self._send():
+                if not await self._wait_writable():
+                    self.abort(self._connection_lost_error("the node stopped reading from the connection"))
         finally:
             self._sending = False
+
+    async def _wait_writable(self) -> bool:
+        """Wait until the socket accepts data or has been closed. Return False if the node stays silent."""
+        timer, connection = CallTimer(monotonic_ms(), NEVER_MS, self._timeout_ms), self._connection
+        # Shield from cancellation: other tasks' commands are partly sent and must be completed.
+        with trio.CancelScope(shield=True), contextlib.suppress(trio.ClosedResourceError):
+            return await timer.wait(
+                partial(trio.lowlevel.wait_writable, connection),
+                lambda: not self._open or wait_ready({connection.fileno(): WRITABLE}, 0),
+            )
+        return True
 
     async def _park(self, waiter: _Waiter) -> None:
         """Wait until the reply arrives or this task becomes the reader."""
@@ -100,14 +114,16 @@ class TrioMultiplexer(Multiplexer):
             return trio.lowlevel.Abort.SUCCEEDED
 
         waiter.task = trio.lowlevel.current_task()
-        await trio.lowlevel.wait_task_rescheduled(abort)
+        self._parked[waiter] = None
+        try:
+            await trio.lowlevel.wait_task_rescheduled(abort)
+        finally:
+            self._parked.pop(waiter, None)
 
     async def _read(self) -> None:
         """Read the next chunk of data on behalf of all tasks."""
         now_ms = monotonic_ms()
         if now_ms >= self._check_due_ms:
-            # Nothing reads this connection while its tasks wait for other nodes. That time counts in full.
-            self._check_due_ms = now_ms
             return self._check_timeouts()
         scope = trio.move_on_after((self._check_due_ms - now_ms) / 1_000)
         try:
@@ -121,10 +137,11 @@ class TrioMultiplexer(Multiplexer):
             self._check_timeouts()
 
     def _wake_next_reader(self) -> None:
-        for call in self._in_flight:
-            if call.waiter is not None and call.waiter.task is not None:
-                self._wake(call.waiter)
-                return
+        """Wake the task that parked last, which will probably remain the reader for longest."""
+        while self._parked:
+            waiter, _ = self._parked.popitem()
+            if waiter.task is not None:
+                return self._wake(waiter)
 
     def _wake(self, waiter: _Waiter) -> None:
         task, waiter.task = waiter.task, None

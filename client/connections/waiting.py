@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from pycluster.client.connections import tcp
 from pycluster.client.connections.readiness import wait_ready
 from pycluster.client.connections.silence import PoolSilence
-from pycluster.client.time_limit import LONG_WAIT_MS, TimeLimit
+from pycluster.client.silence import LONG_WAIT_MS, Silence
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
 
-class NodeWait:
+class NodeWait(Silence):
     """A wait for one node, which lasts until a socket is ready.
 
     Args:
@@ -20,13 +21,11 @@ class NodeWait:
 
     Attributes:
         events: The events that have occurred, or 0.
-        silent_ms: How long the node has been silent.
         is_expired: Whether the limit has expired, and a last check has found no events.
     """
 
     # Class-level defaults keep construction cheap.
     events = 0
-    silent_ms = 0
     is_expired = False
     _queued_bytes = 0
 
@@ -35,17 +34,17 @@ class NodeWait:
     ) -> None:
         self.interests, self._pool_silence, self._socket = interests, pool_silence, sock
 
-    def count_silence(self, start_ms: int, wait_ms: int, block_ms: int) -> None:
-        """Count a short wait that has found no events. The commands may block for ``block_ms``."""
+    def count_silence(self, start_ms: int, due_ms: int, now_ms: int, limit: TimeLimit) -> None:
+        """Count a short wait that has found no events."""
         previous_bytes = self._queued_bytes
         self._queued_bytes = 0 if self._socket is None else tcp.unacknowledged_bytes(self._socket)
         if self._queued_bytes < previous_bytes:  # the node is still receiving the commands
-            self.silent_ms = 0
-            self._pool_silence.record_progress(start_ms + wait_ms)
+            self.end_silence()
+            self._pool_silence.record_progress(now_ms)
             return
-        self.silent_ms += wait_ms
-        if self.silent_ms > block_ms:
-            self._pool_silence.count(start_ms, start_ms + wait_ms, self.silent_ms - block_ms)
+        added_ms = self.count_wait(start_ms, due_ms, now_ms, limit.silence_ms)
+        if self.silent_ms > limit.block_ms:
+            self._pool_silence.report(start_ms, added_ms, self.silent_ms - limit.block_ms)
 
 
 def wait_briefly(waits: Sequence[NodeWait], limit: TimeLimit, wait_ms_max: int = LONG_WAIT_MS) -> None:
@@ -55,13 +54,12 @@ def wait_briefly(waits: Sequence[NodeWait], limit: TimeLimit, wait_ms_max: int =
     for wait in waits:
         interests |= wait.interests
         wait_ms_max = min(wait_ms_max, limit.next_wait_ms(wait.silent_ms, start_ms))
-    ready = wait_ready(interests, wait_ms_max)
+    ready = dict(wait_ready(interests, wait_ms_max))
     for wait in waits:
         wait.events = 0
-        for descriptor, events in ready:
-            if descriptor in wait.interests:
-                wait.events |= events
+        for descriptor in wait.interests:
+            wait.events |= ready.get(descriptor, 0)
         if wait_ms_max <= 0:
             wait.is_expired = not wait.events and limit.next_wait_ms(wait.silent_ms, start_ms) <= 0
         elif not ready:
-            wait.count_silence(start_ms, wait_ms_max, limit.block_ms)
+            wait.count_silence(start_ms, start_ms + wait_ms_max, clock.monotonic_ms(), limit)

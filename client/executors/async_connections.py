@@ -76,7 +76,7 @@ class AsyncConnections:
             raise ClosedError("the client is closed")
         multiplexer = await shared.open(call.address, call)
         try:
-            call.record_progress(monotonic_ms())
+            call.start_attempt(monotonic_ms())
             return await multiplexer.request(call)
         finally:
             if self.closed:

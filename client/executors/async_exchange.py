@@ -45,6 +45,7 @@ async def _request_all(
 ) -> None:
     """Send to all nodes before waiting for the first reply, which is cheaper than one task per node."""
     count = 0  # the number of submitted calls that have not been awaited
+    silent_ms = 0
     try:
         for multiplexer in multiplexers:
             multiplexer.submit(calls[count])
@@ -57,6 +58,8 @@ async def _request_all(
             except ClusterError as exc:
                 connections.fail(call, exc)
             count -= 1
+            if count and (silent_ms or call.silent_ms):
+                multiplexers[count - 1].catch_up(silent_ms := max(silent_ms, call.silent_ms))
     except BaseException:
         for index in range(count):
             multiplexers[index].cancel(calls[index])

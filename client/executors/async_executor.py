@@ -103,6 +103,7 @@ class AsyncExecutor:
                 call = Call(address, payload, request.binary, repeatable, start_ms, end_ms, limit_ms)
                 if block_ms or retries_max is not None:
                     call.is_blocking, call.is_fail_fast = block_ms > 0, retries_max is not None
+                    call.block_ms = block_ms
                 try:
                     reply = await connections.request(call, shared)
                 except ClusterError as exc:
@@ -293,10 +294,11 @@ class AsyncExecutor:
         batch.deadline_ms = timer.retry_deadline_ms(now_ms := monotonic_ms())
         shares, calls, is_blocking = batch.node_batches(now_ms), [], batch.is_blocking()
         reserve_ms = batch.deadline_ms - batch.round_deadline_ms(shares, now_ms)
+        block_ms = batch.block_ms(now_ms)
         for share in shares:
             call = PipelinedCall(share.address, b"".join(share.payloads), share.binary_reply_flags(), timer)
             call.limit_ms = max(1, timer.limit_ms - reserve_ms)
-            call.is_blocking = is_blocking
+            call.is_blocking, call.block_ms = is_blocking, block_ms
             calls.append(call)
         await run_calls(calls, self._loops.current(), None)
         timer.charge_for(calls)

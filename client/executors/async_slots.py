@@ -34,13 +34,13 @@ class AsyncSlotLoader:
         """Load the slot table unless it is loaded. Raises the same errors as :meth:`reload`."""
         fetches = self._loops.current().slot_fetch
         while not self._router.slots.loaded:
-            query = self._new_query(timer.end_ms, timer.limit_ms)
+            query = self._new_query(timer, timer.end_ms, timer.limit_ms)
             await fetches.run(partial(self._fetch, query), query)
             timer.charge(query.charged_ms)
 
     async def reload(self, timer: CallTimer) -> None:
         """Fetch the slot table now. Raises NoNodeReachableError, DeadlineExceededError or ClosedError."""
-        await self._fetch(self._new_query(timer.end_ms, timer.limit_ms))
+        await self._fetch(self._new_query(timer, timer.end_ms, timer.limit_ms))
 
     async def refresh_if_due(self, timer: CallTimer) -> None:
         """Refresh the slot table if that is due, using at most half of the remaining time.
@@ -53,14 +53,15 @@ class AsyncSlotLoader:
         fetches = self._loops.current().slot_fetch
         if fetches.is_running and not refresh.unresponsive:
             return
-        query = self._new_query((now_ms + timer.end_ms) // 2, timer.limit_ms // 2)
+        query = self._new_query(timer, (now_ms + timer.end_ms) // 2, timer.limit_ms // 2)
         # After a failure the refresh stays due, and the commands report their own errors.
         with suppress(NoNodeReachableError, DeadlineExceededError, ClosedError):
             await fetches.run(partial(self._fetch, query), query)
         timer.charge(query.charged_ms)
 
-    def _new_query(self, end_ms: int, limit_ms: int) -> Call:
-        return Call(self._router.seeds[0], CLUSTER_SLOTS, True, True, monotonic_ms(), end_ms, limit_ms)
+    def _new_query(self, timer: CallTimer, end_ms: int, limit_ms: int) -> Call:
+        start_ms = timer.start_ms + timer.spent_ms
+        return Call(self._router.seeds[0], CLUSTER_SLOTS, True, True, start_ms, end_ms, limit_ms)
 
     async def _fetch(self, query: Call) -> None:
         """Send ``query`` to one node after another. Their silences together may reach its limit."""

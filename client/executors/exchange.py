@@ -19,7 +19,8 @@ from pycluster.client.errors import (
     is_local_timeout,
 )
 from pycluster.client.protocol.tokens import is_unknown_to_server
-from pycluster.client.time_limit import LONG_WAIT_MS, TimeLimit
+from pycluster.client.silence import LONG_WAIT_MS
+from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
 type Progress = tuple[ConnectionPool, Borrowed, bytes, list[Any], bytes | OSError | None]

@@ -10,6 +10,7 @@ from pycluster.client.errors import ClosedError, DeadlineExceededError, NoNodeRe
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.executors.transport import Transport
 from pycluster.client.routing.router import CLUSTER_SLOTS
+from pycluster.client.silence import Silence
 from pycluster.client.time_limit import TimeLimit
 from pycluster.runtime import clock
 
@@ -72,8 +73,11 @@ class SlotLoader:
         silences_ms: list[int] = []
         try:
             if not self._lock.try_acquire(borrowed) and refresh.unresponsive:
-                self._lock.acquire(borrowed, limit.deadline_ms(start_ms), lambda: not refresh.unresponsive)
-                silences_ms.append(min(clock.monotonic_ms() - start_ms, limit.silence_ms))
+                due_ms = limit.deadline_ms(start_ms)
+                self._lock.acquire(borrowed, due_ms, lambda: not refresh.unresponsive)
+                silences_ms.append(
+                    Silence().count_wait(start_ms, due_ms, clock.monotonic_ms(), limit.silence_ms)
+                )
             if borrowed and refresh.is_due(clock.monotonic_ms()):
                 with contextlib.suppress(DeadlineExceededError):  # a local timeout leaves the refresh due
                     self.fetch(limit, silences_ms)

@@ -11,8 +11,6 @@ from client_servers.scripted import ScriptedServer, echo, reply_sequence, slots_
 from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, ClusterError
-from pycluster.client.connections import async_timer
-from pycluster.client.connections.async_timer import CallTimer
 from pycluster.client.errors import DeadlineExceededError
 from pycluster.client.executors.async_executor import FAILED_ROUNDS_MIN
 from pycluster.client.patterns.steps.steps import read_request
@@ -74,17 +72,6 @@ def test_blocked_event_loop_fails_no_step_of_a_call(run) -> None:
 
     with ScriptedServer(reply) as server:
         run(main)
-
-
-def test_pause_of_the_whole_machine_counts_as_one_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    timer = CallTimer(0, 60_000, 1_000)
-    monkeypatch.setattr(async_timer, "monotonic_ms", lambda: 30_000)
-    timer.finish_step(0, timer.step_ms(0), has_progressed=False)
-    assert not timer.is_expired(30_000)
-    assert timer.timeout_error("the reply", None).is_local  # if the pause had outlasted the timeout
-    monkeypatch.setattr(async_timer, "monotonic_ms", lambda: 30_500)
-    timer.finish_step(30_000, timer.step_ms(30_000), has_progressed=False)
-    assert timer.is_expired(30_500)
 
 
 @pytest.mark.parametrize("key", ["k", LARGE_KEY], ids=["multiplexed", "pooled"])

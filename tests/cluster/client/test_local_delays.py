@@ -168,7 +168,7 @@ def test_waiter_leaves_the_queue_while_it_could_still_complete_a_request(server,
 
 
 def test_silence_of_earlier_attempts_makes_a_timeout_an_outage():
-    limit = TimeLimit(0, 1_000, 1_000)
+    limit = TimeLimit(now_ms := clock.monotonic_ms() + 60_000, 1_000, now_ms + 1_000)
     assert limit.after_silence(300).for_step(500).is_local(100)
     assert not limit.after_silence(750).for_step(500).is_local(0)
 

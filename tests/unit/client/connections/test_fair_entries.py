@@ -3,6 +3,7 @@
 import itertools
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from support.waiting import wait_until
@@ -49,3 +50,20 @@ def test_waiter_is_served_although_the_handoff_is_interrupted_at_any_line(monkey
         waiter.join()
         assert (len(served), len(entries.waiters), entries.has_free()) == (1, 0, False)
         held = served
+
+
+def test_sleeping_waiter_gives_up_after_the_newest_one_has_left(monkeypatch):
+    monkeypatch.setattr(fair_entries, "RECHECK_MS", 2)
+    entries, held, is_down = FairEntries[Any](1), list[Any](), threading.Event()
+    assert acquire(entries, held)
+    with ThreadPoolExecutor(2) as threads:
+        oldest = threads.submit(entries.acquire, [], clock.monotonic_ms() + 60_000, is_down.is_set)
+        wait_until(lambda: len(entries.waiters) == 1, "the oldest waiter")
+        patient = threads.submit(entries.acquire, [], clock.monotonic_ms() + 60_000, None)
+        wait_until(lambda: len(entries.waiters) == 2, "the patient waiter")
+        queued = list(entries.waiters)
+        assert not entries.acquire([], 2**62, lambda: not any(waiter.is_polling for waiter in queued))
+        is_down.set()
+        assert not oldest.result(30)
+        entries.close()
+        assert not patient.result(30)
