@@ -30,6 +30,7 @@ from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.resp import Argument, encode, pack
 from pycluster.client.routing.redirects import FailureKind, backoff_ms, classify
 from pycluster.client.routing.router import Router
+from pycluster.client.silence import WAITS_PER_LIMIT, Silence
 from pycluster.client.slots import key_slot
 from pycluster.runtime import clock
 
@@ -91,12 +92,18 @@ class _Link:
         last_received_ms: When data was last received.
         last_ping_ms: When the last PING was sent.
         has_backlog: Whether an exception has left received messages unprocessed.
+        silence: The node's silence since the last PING.
+        checked_ms: When that silence was last counted.
+        pending: The subscriptions that were sent on the connection, and that the server has yet to confirm.
     """
 
     connection: Channel
     last_received_ms: int
     last_ping_ms: int = 0
     has_backlog: bool = False
+    silence: Silence = attrs.field(factory=Silence)
+    checked_ms: int = 0
+    pending: set[SubscriptionKey] = attrs.field(factory=set)
 
 
 @attrs.define(eq=False)
@@ -131,6 +138,9 @@ class SubscriberSteps:
         self._router = router
         self._ignore_confirmations = ignore_subscribe_messages
         self._subscriptions: dict[SubscriptionKey, _Subscription] = {}
+        # Indexes, so that no message, subscription or redirect scans all subscriptions.
+        self._missing: dict[SubscriptionKey, None] = {}  # those without a link, in order
+        self._sharded: dict[int, set[SubscriptionKey]] = {}  # by slot
         self._links: dict[Address | None, _Link] = {}
         self._messages: deque[Message] = deque()
         self._failures = 0
@@ -141,8 +151,8 @@ class SubscriberSteps:
         """Leave the connections and unread messages to the parent. The child's next call resubscribes."""
         self._links, self._next_try_ms = {}, 0
         self._messages.clear()
-        for subscription in self._subscriptions.values():
-            subscription.link = None
+        for key in self._subscriptions:
+            self._mark_missing(key)
 
     @property
     def subscribed(self) -> bool:
@@ -157,28 +167,31 @@ class SubscriberSteps:
         self, command: str, names: Sequence[Argument], handlers: dict[str, Handler]
     ) -> Steps[None]:
         given: list[tuple[Argument, Handler | None]] = [(name, None) for name in names]
+        new = []
         for name, handler in [*given, *handlers.items()]:
-            subscription = self._subscriptions.setdefault((command, encode(name)), _Subscription())
+            key = (command, encode(name))
+            if command == "ssubscribe":
+                self._sharded.setdefault(key_slot(key[1]), set()).add(key)
+            new.append(subscription := self._subscriptions.setdefault(key, _Subscription()))
             subscription.handler = handler
             if subscription.is_pending:  # the server may have refused the earlier attempt
-                subscription.link = None
+                self._mark_missing(key)
         self._next_try_ms = 0
         yield from self._subscribe_missing()
         # Wait for the server's confirmation, so that no message published after this call is missed.
-        new = [self._subscriptions[command, encode(name)] for name, _handler in [*given, *handlers.items()]]
         end_ms = clock.monotonic_ms() + self._router.options.timeout_ms
-        while not all(one.confirmed for one in new) and clock.monotonic_ms() < end_ms:
-            yield from self._listen_until(end_ms)
+        for one in new:
+            while not one.confirmed and clock.monotonic_ms() < end_ms:
+                yield from self._listen_until(end_ms)
         for one in new:
             one.is_expected = True
 
     def _remove_subscriptions(self, command: str, names: Sequence[Argument]) -> Steps[None]:
-        known = [name for kind, name in self._subscriptions if kind == command]
+        names = names or [name for kind, name in self._subscriptions if kind == command]
         by_link: dict[_Link, list[bytes]] = {}
-        for name in map(encode, names) if names else known:
-            subscription = self._subscriptions.pop((command, name), None)
-            if subscription is not None and subscription.link is not None:
-                by_link.setdefault(subscription.link, []).append(name)
+        for name in map(encode, names):
+            if (link := self._forget((command, name))) is not None:
+                by_link.setdefault(link, []).append(name)
         unsubscribe_command = next(
             word for word, subscribe_command in _UNSUBSCRIBE_KINDS.items() if subscribe_command == command
         )
@@ -187,34 +200,56 @@ class SubscriberSteps:
             if error is not None:
                 self._drop_link(link)
 
+    def _forget(self, key: SubscriptionKey) -> _Link | None:
+        """Remove a subscription, and return the connection that carries it, if any."""
+        self._missing.pop(key, None)
+        if key[0] == "ssubscribe" and (in_slot := self._sharded.get(slot := key_slot(key[1]))):
+            in_slot.discard(key)
+            if not in_slot:
+                del self._sharded[slot]
+        subscription = self._subscriptions.pop(key, None)
+        if subscription is None or subscription.link is None:
+            return None
+        subscription.link.pending.discard(key)
+        return subscription.link
+
+    def _mark_missing(self, key: SubscriptionKey) -> None:
+        """Detach a subscription from its connection, so that it is sent again."""
+        if (subscription := self._subscriptions.get(key)) is None:
+            return
+        self._missing[key] = None
+        if subscription.link is not None:
+            subscription.link.pending.discard(key)
+            subscription.link = None
+
     def _subscribe_missing(self) -> Steps[None]:
         """Establish the subscriptions that have no connection."""
         waiting: dict[Address | None, list[SubscriptionKey]] = {}
-        for name, subscription in self._subscriptions.items():
-            if subscription.link is None:
-                waiting.setdefault(self._node_of(name), []).append(name)
-        for address, names in waiting.items():
-            link = yield from self._link_to(address)
-            for command in _SUBSCRIBE_KINDS if link is not None else ():
-                channels = [name for kind, name in names if kind == command]
-                # One SSUBSCRIBE cannot span several slots, so send one per channel.
-                for group in (
-                    [[name] for name in channels]
-                    if command == "ssubscribe"
-                    else [channels]
-                    if channels
-                    else []
-                ):
-                    assert link is not None
-                    error = yield Send(link.connection, pack((command.upper(), *group)))
-                    if error is not None:
-                        self._drop_link(link)
-                        break
-                    for channel in group:
-                        subscription = self._subscriptions[command, channel]
-                        subscription.link, subscription.is_pending = link, True
+        for key in list(self._missing):
+            waiting.setdefault(self._node_of(key), []).append(key)
+        for address, keys in waiting.items():
+            if (link := (yield from self._link_to(address))) is not None:
+                yield from self._subscribe_on(link, keys)
+        self._missing = dict.fromkeys(self._missing)  # iteration would also visit the deleted entries
         self._failures += 1  # until a confirmation arrives
         self._next_try_ms = clock.monotonic_ms() + backoff_ms(self._failures, self._router.rng)
+
+    def _subscribe_on(self, link: _Link, keys: list[SubscriptionKey]) -> Steps[None]:
+        commands = []
+        for command in _SUBSCRIBE_KINDS:
+            channels = [name for kind, name in keys if kind == command]
+            if command == "ssubscribe":  # one SSUBSCRIBE cannot span several slots
+                commands += [pack(("SSUBSCRIBE", name)) for name in channels]
+            elif channels:
+                commands.append(pack((command.upper(), *channels)))
+        if (yield Send(link.connection, b"".join(commands))) is not None:
+            self._drop_link(link)
+            return
+        for key in keys:
+            if (subscription := self._subscriptions.get(key)) is not None:
+                subscription.link, subscription.is_pending = link, True
+                link.pending.add(key)
+            self._missing.pop(key, None)
 
     def _node_of(self, name: SubscriptionKey) -> Address | None:
         """Return the primary for a sharded channel, or None if any node can serve the subscription."""
@@ -240,9 +275,9 @@ class SubscriberSteps:
         """Close a failed connection and mark its subscriptions for resubscription."""
         link.connection.close()
         self._links = {address: one for address, one in self._links.items() if one is not link}
-        for subscription in self._subscriptions.values():
+        for key, subscription in self._subscriptions.items():
             if subscription.link is link:
-                subscription.link = None
+                self._mark_missing(key)
         self._router.refresh.request(unresponsive=link.connection.address)
 
     def _get_message_steps(self, timeout_ms: int, ignore_confirmations: bool) -> Steps[Message | None]:
@@ -270,7 +305,7 @@ class SubscriberSteps:
     def _listen_until(self, end_ms: int) -> Steps[bool]:
         """Resubscribe and health-check as needed, then wait for messages. Return False if no data arrived."""
         now_ms = clock.monotonic_ms()
-        if now_ms >= self._next_try_ms and any(one.link is None for one in self._subscriptions.values()):
+        if self._missing and now_ms >= self._next_try_ms:
             yield from self._subscribe_missing()
         next_ms = yield from self._check_health(now_ms)
         links = list(self._links.values())
@@ -291,6 +326,7 @@ class SubscriberSteps:
         Returns the time of the next check.
         """
         limit_ms = self._router.options.timeout_ms
+        interval_ms = min(limit_ms // WAITS_PER_LIMIT + 1, REACHABILITY_CHECK_MS)
         for link in list(self._links.values()):
             if now_ms - link.last_received_ms < min(limit_ms, REACHABILITY_CHECK_MS):
                 continue
@@ -307,12 +343,16 @@ class SubscriberSteps:
             if link.last_ping_ms <= link.last_received_ms:
                 if (yield Send(link.connection, pack(("PING",)))) is not None:
                     self._drop_link(link)
-                link.last_ping_ms = clock.monotonic_ms()  # a slow resubscription outdates `now_ms`
-            elif now_ms - link.last_ping_ms >= limit_ms:
+                # A slow resubscription outdates `now_ms`.
+                link.last_ping_ms = link.checked_ms = clock.monotonic_ms()
+                link.silence.end_silence()
+                continue
+            start_ms, link.checked_ms = link.checked_ms, max(link.checked_ms, now_ms)
+            link.silence.count_wait(start_ms, start_ms + interval_ms, link.checked_ms, limit_ms)
+            if link.silence.silent_ms >= limit_ms:
                 self._drop_link(link)
-        is_missing = any(one.link is None for one in self._subscriptions.values())
-        next_ms = now_ms + min(limit_ms, REACHABILITY_CHECK_MS)
-        return min(next_ms, self._next_try_ms) if is_missing else next_ms
+        next_ms = now_ms + interval_ms
+        return min(next_ms, self._next_try_ms) if self._missing else next_ms
 
     def _receive(self, link: _Link) -> None:
         """Read and process the available data on a connection."""
@@ -335,17 +375,16 @@ class SubscriberSteps:
             slot, target = exc.slot, exc.address(link.connection.address)
             if target is not None:
                 self._router.slots.apply_moved(slot, target)
-            for (command, channel), subscription in self._subscriptions.items():
-                if command == "ssubscribe" and key_slot(channel) == slot:
-                    subscription.link = None
+            for key in self._sharded.get(slot, ()):
+                self._mark_missing(key)
         except ResponseError as exc:
             if classify(exc) is FailureKind.NOT_RETRYABLE:
                 raise
             # The error does not name its channel, so retry every subscription that is still pending.
             self._router.refresh.request()
-            for subscription in self._subscriptions.values():
-                if subscription.link is link and subscription.is_pending:
-                    subscription.link = None
+            pending, link.pending = link.pending, set()
+            for key in pending:
+                self._mark_missing(key)
         except ProtocolError:
             self._drop_link(link)
             raise
@@ -369,10 +408,11 @@ class SubscriberSteps:
         message = {"type": kind, "pattern": None, "channel": push[1], "data": push[2]}
         if push[1] is None:  # the reply to an UNSUBSCRIBE without subscriptions
             return
-        subscription = self._subscriptions.get((_UNSUBSCRIBE_KINDS.get(kind, kind), encode(push[1])))
+        key = (_UNSUBSCRIBE_KINDS.get(kind, kind), encode(push[1]))
+        subscription = self._subscriptions.get(key)
         if kind in _UNSUBSCRIBE_KINDS and subscription is not None:
             # The server ended the subscription because the slot moved.
-            subscription.link = None
+            self._mark_missing(key)
             self._router.refresh.request()
             return
         if (subscription is None or not subscription.confirmed) and not self._ignore_confirmations:
@@ -382,9 +422,11 @@ class SubscriberSteps:
                 self._messages.append({**message, "type": "missed", "data": None})
             subscription.confirmed, subscription.is_pending, subscription.is_expected = True, False, True
             self._failures = 0
+            if subscription.link is not None:
+                subscription.link.pending.discard(key)
 
     def _close_links(self) -> None:
         for link in self._links.values():
             link.connection.close()
-        self._links, self._subscriptions = {}, {}
+        self._links, self._subscriptions, self._missing, self._sharded = {}, {}, {}, {}
         self._messages.clear()
