@@ -12,7 +12,7 @@ import pytest
 import redis
 from hosts.checklist import PASSWORD
 from hosts.machines import PORT, Host, wait_for_placement, wait_for_replicas, wait_for_voters
-from support.command_line import COMMAND_TIMEOUT_S, pycluster
+from support.command_line import COMMAND_TIMEOUT_S, CommandLine, pycluster
 from support.waiting import wait_until
 
 from pycluster.chaos.hosts import primary_host_ids
@@ -74,6 +74,19 @@ def first_host_partitioned(lan: Lan, hosts: tuple[Host, ...]) -> Iterator[None]:
         )
         wait_until(lambda: set_everywhere(survivor, "after-the-cut"), "writes to the new primaries")
         yield
+
+
+@pytest.mark.extended("tests/unit/supervisor/directory/test_isolation.py")
+def test_container_without_the_lease_names_that_cause(hosts: tuple[Host, ...], tmp_path: Path) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0")
+    second.join(first)
+    wait_until(lambda: (second.cli.path / "lease").is_symlink(), "the lease page")
+    own_memory = ("unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /dev/shm && exec "$@"', "sh")
+    other = CommandLine(second.cli.path, (*second.cli.command_prefix, *own_memory))
+    for command in (["status"], ["backup", str(tmp_path / "backup")], ["restart", "--rolling"]):
+        result = other.run(*command)
+        assert (result.returncode, "runs with another /dev/shm" in result.stderr) == (1, True), result
 
 
 def assert_all_refused(*commands: tuple[Host, list[str]]) -> None:
