@@ -179,6 +179,11 @@ def is_unknown_to_server(reply: Any) -> bool:
     )
 
 
+def is_lost_value(reply: Any) -> bool:
+    """Return whether a retry has found only the digest of a value that has since changed, which is final."""
+    return isinstance(reply, ResponseError) and reply.message.startswith("NOACK The value has changed ")
+
+
 def is_token_rejection(reply: Any) -> bool:
     """Return whether a command was rejected because of its token, and was therefore not executed."""
     return isinstance(reply, ResponseError) and (

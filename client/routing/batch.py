@@ -39,6 +39,7 @@ from pycluster.client.protocol.tokens import (
     RETRIED_NOTICE,
     TOKENS_PER_CALL_MAX,
     TokenSession,
+    is_lost_value,
     is_token_rejection,
 )
 from pycluster.client.routing.batch_items import (
@@ -417,6 +418,9 @@ class Batch:
     ) -> None:
         """Apply the retry rules to a failed command: schedule another attempt or record the final error."""
         drop_tracebacks(error)
+        if is_lost_value(error):
+            self._fail(item, error)
+            return
         self._order.add_failed(item)
         if self.retries_max and item.retry_state is None and isinstance(error, RedirectError | NoScriptError):
             self.deadline_ms = max(self.deadline_ms, now_ms + RESEND_MS)
@@ -509,7 +513,8 @@ class Batch:
         """Retry a command whose token was rejected, unless an earlier attempt may have been executed."""
         rejected, item.session = item.session, None
         if ambiguous is not None:
-            if not self._is_repeatable(item.request):
+            # A read has a token only if it precedes a write, which a retry without that token could see.
+            if item.request.access is READ or not self._is_repeatable(item.request):
                 add_note(ambiguous, f"the retry was rejected: {str(rejection)[:200]}")
                 self._fail(item, ambiguous)
             return

@@ -1,5 +1,6 @@
 """A pipeline's writes do not wait for its reads, and the reads succeed whatever happens to the writes."""
 
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -75,7 +76,7 @@ def test_each_command_runs_once(port: Port) -> None:
 
 
 @pytest.mark.parametrize("size", [5_000, 300_000])
-def test_reply_that_is_too_large_to_record_is_answered_in_order(port: Port, size: int) -> None:
+def test_large_reply_is_answered_in_order(port: Port, size: int) -> None:
     port.wire.call(b"SET", b"large", b"x" * size)
     replies = port.run("GET large", "APPEND large y", *PIPELINE, "GET large", "DEL large")
     assert replies == [b"x" * size, b"%d" % (size + 1), *REPLIES, b"x" * size + b"y", b"1"]
@@ -83,9 +84,13 @@ def test_reply_that_is_too_large_to_record_is_answered_in_order(port: Port, size
 
 def test_client_whose_writes_have_large_replies_sends_no_segments(port: Port) -> None:
     def is_read_recorded() -> bool:
-        before = port.node.info("replication")["master_repl_offset"]
-        assert port.run("GET page", "EXPIRE page 999") == [page, b"1"]
-        return bool(port.node.info("replication")["master_repl_offset"] - before > len(page))
+        def stream_bytes(*lines: str) -> int:
+            before = port.node.info("replication")["master_repl_offset"]
+            port.run(*lines)
+            return int(port.node.info("replication")["master_repl_offset"] - before)
+
+        # Each read would add a record of more than 100 bytes.
+        return stream_bytes(*["GET page"] * 10, "EXPIRE page 999") > 1_000
 
     page = b"x" * 3_000
     port.wire.call(b"SET", b"page", page)
@@ -147,6 +152,63 @@ def test_new_primary_replays_the_reads_whose_writes_have_run(cluster: ProxiedClu
         kill_process(port.primary.pid)
     assert [frame.text for frame in port.wire.frames(7)] == [b"OK", *REPLIES]
     cluster.wait_for_replica(replica)
+
+
+def test_new_primary_reads_again_and_fails_only_the_reads_whose_values_have_changed(
+    cluster: ProxiedCluster, port: Port
+) -> None:
+    fields = {b"field:%d" % number: b"x" * 100 for number in range(100)}
+    port.node.hset("{k}hash", mapping=fields)
+    port.node.mset({"{k}kept": "kept", "{k}deleted": "deleted"})
+    lines = [
+        "HGETALL {k}hash",
+        "EXPIRE {k}hash 999",
+        "GETEX {k}kept EX 999",
+        "GET {k}deleted",
+        "DEL {k}deleted",
+    ]
+    replica, before = cluster.wait_for_replica(port.primary), port.calls("del")
+    with suspended(replica.pid):
+        send(port.wire, "SET k 0", *lines)
+        wait_until(lambda: port.calls("del") == before + 1, "all writes to run")
+        kill_process(port.primary.pid)
+    _, found, *others = port.wire.frames(6)
+    texts = [item.text for item in found.items]
+    assert dict(zip(texts[::2], texts[1::2], strict=True)) == fields
+    assert [frame.text.split()[0] for frame in others] == [b"1", b"kept", b"NOACK", b"1"]
+    cluster.wait_for_replica(replica)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("GET {k}page", "EXPIRE {k}page 999"),
+        ("GETEX {k}page EX 999",),
+        ("MULTI", "GET {k}page", "EXPIRE {k}page 999", "EXEC"),
+    ],
+)
+def test_reading_a_value_does_not_replicate_it(port: Port, lines: tuple[str, ...]) -> None:
+    page = os.urandom(1_500).hex().encode()
+    port.node.set("{k}page", page)
+    before = port.node.info("replication")["master_repl_offset"]
+    assert page in b"".join(reply.raw for reply in port.wire.exchange(commands(*lines)))
+    assert port.node.info("replication")["master_repl_offset"] - before < 1_000
+
+
+def test_deleted_values_are_in_no_later_backup_and_only_those_of_writes_in_a_snapshot(
+    cluster: ProxiedCluster, port: Port, tmp_path: Path
+) -> None:
+    read, popped = (os.urandom(32).hex().encode() for _ in range(2))
+    port.node.mset({"{k}read": read, "{k}popped": popped})
+    assert port.run("GET {k}read", "DEL {k}read", "GETDEL {k}popped") == [read, b"1", popped]
+    with port.setting("rdbcompression", "no"):
+        port.node.save()
+    snapshot = Path(*port.node.config_get("dir").values(), *port.node.config_get("dbfilename").values())
+    assert [value in snapshot.read_bytes() for value in (read, popped)] == [False, True]
+    cluster.cli.succeed("backup", str(tmp_path / "backup"))
+    saved = b"".join(path.read_bytes() for path in tmp_path.rglob("*.rdb"))
+    assert saved.startswith(b"REDIS")
+    assert b"pycluster-once" not in saved
 
 
 def test_polls_of_an_empty_queue_replicate_nothing(port: Port) -> None:

@@ -1,5 +1,6 @@
 //! The command dispatcher: takes a parsed request through all checks, runs it and finishes its reply.
 
+mod digests;
 mod disk_wait;
 mod eviction;
 mod held_keys;

@@ -9,6 +9,7 @@
 //! by then: without the record, a retry of `DEL k`, `SET k v` would delete the value. A client's requests in flight all
 //! use one link.
 
+pub(crate) mod reads;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ use pycluster_store::once::{StoredReply, TokenState, message};
 
 use super::Command;
 use super::call::{Call, CommandResult};
+use reads::Reads;
 
 /// Runs a command and records its reply. The record enters the replication stream in the same transaction as
 /// the command's effects.
@@ -32,6 +34,7 @@ pub(crate) fn run_and_record(
     let may_be_read =
         call.session.flags.contains(SessionFlags::PROXY_LINK) && !has_uncounted_effects(call.session);
     let effects_before = may_be_read.then(|| count_effects(call));
+    let reads = Reads::of(call);
     let result = run(call);
     let limits = call.server.config.once_limits();
     let reply = match (call.session.waiting, &result) {
@@ -53,7 +56,7 @@ pub(crate) fn run_and_record(
             Some(StoredReply::new(&call.reply.take_since(mark)))
         }
         _ if call.reply.queue.len().saturating_sub(queued_bytes) > limits.session_bytes_max() => None,
-        _ => Some(StoredReply::new(&call.reply.queue.bytes_since(mark))),
+        _ => Some(reads.store(request.token, &call.reply.queue.bytes_since(mark))),
     };
     let is_read = effects_before.is_some_and(|before| before == count_effects(call))
         && !matches!(call.session.waiting, WaitReason::Control(_));

@@ -26,8 +26,8 @@
 //! A *segment* is a run of one client's requests between two [`SEGMENT_COMMAND`]s. Its writes may follow reads of the same
 //! keys, although the proxy does not have those replies yet:
 //!
-//! - Such a read has a token, and the node records its reply. A retry, which is never in a segment, gets the recorded
-//!   reply. If there is no record, no later write has run, and the read runs again.
+//! - Such a read has a token, and the node records a digest of its reply. A retry, which is never in a segment, reads
+//!   again, and gets NOACK if the digest differs. If there is no record, no later write has run, and any reply is valid.
 //! - If the node cannot record a reply, or rejects a request, it answers that request as usual and *interrupts* the
 //!   segment: the remaining requests get [`SKIPPED_REPLY`].
 //!
@@ -53,7 +53,11 @@ pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
 pub const DISK_READ_REPLY: &[u8] = b"?DISKREAD\r\n";
 /// The reply to a request of an interrupted segment, which has not run. It does not close the link.
 pub const SKIPPED_REPLY: &[u8] = b"?TRYAGAIN skipped\r\n";
-/// The size of the largest reply to a read that a node records.
+/// The handshake option of a proxy that never drops the reply to a read with a token. The node then records replies of
+/// up to [`SHARED_BYTES_MAX`].
+pub const KEEPS_REPLIES_OPTION: &str = "keeps-replies";
+/// The size of the largest recorded reply on other links. A proxy of release 0.9.0 may drop a larger reply and repeat the
+/// read without its token, so no later write may have run.
 pub const RECORDED_REPLY_BYTES_MAX: usize = 4 << 10;
 /// The rejections of a write that would wait for the disk, and of one that waits for its key.
 pub const DISK_WAIT_ERROR: &[u8] = b"DISKWAIT its primary waits for the disk";

@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::prepared::PreparedRequest;
 use super::reject::{reject, reject_oversized, reject_unresolved};
 use super::resolve::resolve;
-use super::{Invocation, check, own_link, proxy_link, run_invocation, run_plain, segment};
+use super::{Invocation, check, digests, own_link, proxy_link, run_invocation, run_plain, segment};
 use crate::call::Call;
 use crate::once::{replay_reply, run_and_record};
 use crate::{Outcome, execute_with, handler};
@@ -329,9 +329,9 @@ fn replay(
     let flags = invocation.flags - Flags::DENYOOM - Flags::NO_MANDATORY_KEYS;
     let outcome = match check::<true, true>(core, session, reply, Invocation { flags, ..invocation }) {
         Ok(_) => {
-            if invocation.entry.spec.name == "exec" {
-                core.server.discard_transaction(session);
-            } else if session.flags.contains(SessionFlags::DEDICATED_LINK)
+            let (is_exec, start) = (invocation.entry.spec.name == "exec", reply.mark());
+            if !is_exec
+                && session.flags.contains(SessionFlags::DEDICATED_LINK)
                 && let Some(transaction) = session.transaction.as_mut().filter(|it| it.watches_len() > 0)
             {
                 // The proxy has repeated an earlier WATCH too, which has missed this write and all changes since.
@@ -346,7 +346,12 @@ fn replay(
                 }
                 replay_reply(call, request)
             };
-            execute_with(keyspace, server, session, reply, invocation.args, once, None, None, run)
+            execute_with(keyspace, server, session, reply, invocation.args, once, None, None, run);
+            let outcome = digests::resolve(core, session, reply, start, invocation, request.token);
+            if is_exec {
+                core.server.discard_transaction(session);
+            }
+            outcome
         }
         Err(outcome) => outcome,
     };
@@ -357,6 +362,6 @@ fn replay(
 }
 
 /// Unblocks a client whose command was blocked while another attempt with the same token was answered.
-fn end_blocking(core: &mut Core, session: &mut Session) {
+pub(super) fn end_blocking(core: &mut Core, session: &mut Session) {
     core.server.waiting.blocking.unblock(&mut core.server.changes, session);
 }

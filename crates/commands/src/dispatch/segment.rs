@@ -7,26 +7,24 @@
 #[cfg(test)]
 mod tests;
 
-use pycluster_protocol::proxy_link::{RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN, SEGMENT_COMMAND};
+use pycluster_protocol::proxy_link::{
+    RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN, SEGMENT_COMMAND, SHARED_BYTES_MAX,
+};
 use pycluster_protocol::{CommandError, CommandSpec, Flags};
 use pycluster_resp::{Args, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, SessionFlags, TokenRequest, WaitReason};
-use pycluster_server::limits::memory::charged_bytes;
 use pycluster_server::server::clients::ExecutedCommand;
-use pycluster_store::once::{StoredReply, TokenState};
+use pycluster_store::once::{Digest, StoredReply, TokenState};
 
-use super::once::{is_executed, once_entry, parse_command_token};
+use super::once::{end_blocking, is_executed, once_entry, parse_command_token};
 use super::prepared::PreparedRequest;
 use super::reject::reject;
-use super::{Invocation, check, run_invocation};
+use super::{Invocation, check, digests, run_invocation};
 use crate::call::Call;
 use crate::once::defer_record;
+use crate::once::reads::{digest_of, may_have_digest};
 use crate::{Outcome, execute_with, handler};
-
-/// No read is recorded with less than this much memory left below `maxmemory`. It covers the record and another block
-/// of the replication log.
-const FREE_BYTES_MIN: u64 = 128 << 10;
 
 /// Begins or ends a segment.
 pub(super) fn delimit(session: &mut Session, reply: &mut Reply, phase: &[u8]) {
@@ -88,13 +86,17 @@ fn run_and_record(
     invocation: Invocation<'_>,
     request: &TokenRequest,
 ) -> Outcome {
+    let is_kept = session.flags.contains(SessionFlags::KEEPS_RECORDED_REPLIES);
+    let bytes_max = if is_kept { SHARED_BYTES_MAX } else { RECORDED_REPLY_BYTES_MAX };
     let mut stored = None;
     let outcome = run_invocation(core, session, reply, invocation, |call| {
         let (mark, queued_bytes) = (call.reply.mark(), call.reply.queue.len());
         handler(invocation.entry.id)(call)?;
-        let is_small = call.reply.queue.len().saturating_sub(queued_bytes) <= RECORDED_REPLY_BYTES_MAX;
+        let is_small = call.reply.queue.len().saturating_sub(queued_bytes) <= bytes_max;
         if is_small && call.session.waiting == WaitReason::No {
-            stored = Some(StoredReply::new(&call.reply.queue.bytes_since(mark)));
+            let bytes = call.reply.queue.bytes_since(mark);
+            let digest = digest_of(call.spec, request.token, &bytes).filter(|_| may_have_digest(call.spec));
+            stored = Some(StoredReply::new(digest.as_ref().map_or(&bytes[..], Digest::as_bytes)));
         }
         Ok(())
     });
@@ -106,7 +108,7 @@ fn run_and_record(
     outcome
 }
 
-/// Returns whether the node would accept a write now, and has the memory for a record without evicting anything.
+/// Returns whether the node would accept a write now, and can add a record without dropping another one.
 fn may_record(
     core: &Core,
     session: &Session,
@@ -115,12 +117,10 @@ fn may_record(
     request: &TokenRequest,
 ) -> bool {
     let Core { keyspace, server, .. } = core;
-    let (limits, maxmemory) = (server.config.once_limits(), server.config.maxmemory);
     !server.replication.is_replica()
         && server.check_node_state::<false>(session, reply.protocol, spec, Flags::WRITE).is_ok()
         && !(server.waiting.pauses.is_active() && server.is_paused_for(Flags::WRITE, request.slot))
-        && (maxmemory == 0 || charged_bytes(keyspace, server) + FREE_BYTES_MIN <= maxmemory)
-        && keyspace.once.is_half_empty(request.token.session, limits)
+        && keyspace.once.is_half_empty(request.token.session, server.config.once_limits())
         && matches!(is_executed(core, session, request), Ok(false))
 }
 
@@ -130,7 +130,7 @@ fn record(core: &mut Core, session: &mut Session, request: &TokenRequest, reply:
     core.keyspace.once.update(key, floor, Some(record), core.server.config.once_limits());
 }
 
-/// Replies with the read's record. Without one, no later write has run, so the read runs again.
+/// Repeats the reply that the read's record stands for. Without a record, no later write has run, so any reply is valid.
 ///
 /// # Errors
 /// The record may have been dropped.
@@ -165,5 +165,11 @@ fn retry(
         call.reply.raw(record.reply.as_bytes());
         Ok(())
     };
-    Ok(execute_with(keyspace, server, session, reply, args, once, None, None, replay))
+    let start = reply.mark();
+    execute_with(keyspace, server, session, reply, args, once, None, None, replay);
+    let outcome = digests::resolve(core, session, reply, start, invocation, request.token);
+    if outcome == Outcome::Done {
+        end_blocking(core, session);
+    }
+    Ok(outcome)
 }

@@ -8,8 +8,8 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
 use pycluster_protocol::proxy_link::{
-    CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION, SCRIPT_COMMAND,
-    SUBSCRIBER_OPTION,
+    CLIENTS_MAX_OPTION, KEEPS_REPLIES_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION,
+    SCRIPT_COMMAND, SUBSCRIBER_OPTION,
 };
 use pycluster_protocol::{INTERNAL_USER, NEEDS_CREDENTIALS_OPTION, proxy_token};
 use pycluster_resp::Reply;
@@ -148,7 +148,7 @@ impl Link {
             (Lane::Shared, SharedLink::Write) => options += &format!(" {NO_KEY_WAIT_OPTION}"),
             _ => {}
         }
-        options += &format!(" {CLIENTS_MAX_OPTION}{}", budget::clients_max());
+        options += &format!(" {KEEPS_REPLIES_OPTION} {CLIENTS_MAX_OPTION}{}", budget::clients_max());
         if owner.and_then(|client| client.dedicated.as_ref()).is_some_and(|dedicated| dedicated.state.id == 0)
         {
             options += &format!(" {NEW_CLIENT_OPTION}");

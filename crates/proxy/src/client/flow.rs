@@ -4,8 +4,6 @@
 //! of the next replies from the previous ones. If reads return far more than estimated, their replies are dropped,
 //! and the reads are repeated once the client has caught up.
 
-use pycluster_protocol::proxy_link::RECORDED_REPLY_BYTES_MAX;
-
 use super::Client;
 use super::batch::OPERATIONS_MAX;
 use super::operation::Kind;
@@ -16,7 +14,8 @@ use crate::backend::Lane;
 pub(super) const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
 /// The size of a client's unsent replies above which the replies to its reads are dropped.
 pub(super) const REPLIES_BYTES_MAX: usize = 3 * OUTPUT_PAUSE_BYTES;
-/// The estimate for a write until the client's first reply. The reply to a write cannot be dropped.
+/// The estimate for a write until the client's first reply. The reply to a write cannot be dropped, and neither can
+/// those to the reads between the writes of a segment.
 const FIRST_WRITE_REPLY_BYTES: usize = 32 << 10;
 /// The most operations in a batch that reads have extended.
 const READ_WINDOW_MAX: usize = 2_048;
@@ -75,7 +74,7 @@ impl Client {
             && operation.kind == Kind::Read
             && operation.lane == Lane::Shared
             // The later writes may have run.
-            && (operation.token.is_none() || bytes > RECORDED_REPLY_BYTES_MAX)
+            && operation.token.is_none()
     }
 
     /// Returns the size of the stored replies, or 0 if passing them on requires the reply to this operation.

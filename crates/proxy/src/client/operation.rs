@@ -15,7 +15,7 @@ use crate::table::Key;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// It is repeated. A retry must not see a later write to its keys, so that write waits for its reply, unless the
-    /// node records the reply (`segment.rs`).
+    /// node records the reply's digest (`segment.rs`).
     Read,
     /// It is repeated with the same idempotency token.
     Write,

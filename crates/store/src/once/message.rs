@@ -11,8 +11,8 @@
 //! | `R` | sequence (8), fingerprint (4), slot (2), length (8), reply | Adds a record to that session |
 //! | `U` | bitmap (2,048) | Removes the records of these slots, which an earlier migration may have left |
 //!
-//! A token adds about 120 bytes, plus its reply, to the replication stream and the AOF. A script that
-//! withholds its effects with `redis.set_repl` still replicates its record.
+//! A token adds about 120 bytes, plus its reply or a read's digest, to the replication stream and the AOF. A script
+//! that withholds its effects with `redis.set_repl` still replicates its record.
 
 use pycluster_resp::slot::{SLOT_BITMAP_BYTES, SlotIndex, SlotSet};
 
@@ -50,7 +50,7 @@ fn write_session(out: &mut Vec<u8>, key: SessionKey, floor: u64) {
 
 #[inline]
 fn write_record(out: &mut Vec<u8>, record: &Record) {
-    let reply = record.reply.as_bytes();
+    let reply = record.reply.exported_bytes();
     out.push(b'R');
     out.extend_from_slice(&record.sequence.to_le_bytes());
     out.extend_from_slice(&record.fingerprint.to_le_bytes());

@@ -9,6 +9,7 @@
 //! - The table's *horizon* is at or after the creation time of every session that was dropped. A session ID is
 //!   a version 7 UUID, so it contains that time.
 
+mod digest;
 pub mod message;
 #[cfg(test)]
 mod model_tests;
@@ -17,6 +18,7 @@ mod slot_horizons;
 mod table;
 mod token;
 
+pub use digest::{Digest, ReplyOrder};
 pub use session::{Record, StoredReply};
 pub use slot_horizons::{SlotHorizons, SlotImport};
 pub(crate) use table::OnceTable;

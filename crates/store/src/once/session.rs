@@ -18,6 +18,8 @@ const RETAINED_RECORDS_MAX: usize = 32;
 pub enum StoredReply {
     Inline(u8, [u8; INLINE_BYTES_MAX]),
     Heap(Box<[u8]>),
+    /// The form that replicas and files get, which has this length, followed by the reply.
+    Local(u32, Box<[u8]>),
 }
 
 impl StoredReply {
@@ -31,18 +33,36 @@ impl StoredReply {
         Self::Inline(reply.len() as u8, bytes)
     }
 
+    /// Stores a reply of which replicas and files get only `exported`, which has digests in place of values.
+    pub fn local(exported: &[u8], reply: &[u8]) -> Self {
+        match u32::try_from(exported.len()) {
+            Ok(length) => Self::Local(length, [exported, reply].concat().into()),
+            Err(_) => Self::new(exported),
+        }
+    }
+
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Inline(length, bytes) => &bytes[..usize::from(*length)],
             Self::Heap(bytes) => bytes,
+            Self::Local(length, bytes) => &bytes[*length as usize..],
+        }
+    }
+
+    /// Returns the bytes that replicas and files get.
+    #[inline]
+    pub(super) fn exported_bytes(&self) -> &[u8] {
+        match self {
+            Self::Local(length, bytes) => &bytes[..*length as usize],
+            _ => self.as_bytes(),
         }
     }
 
     fn heap_bytes(&self) -> usize {
         match self {
             Self::Inline(..) => 0,
-            Self::Heap(bytes) => bytes.len(),
+            Self::Heap(bytes) | Self::Local(_, bytes) => bytes.len(),
         }
     }
 }

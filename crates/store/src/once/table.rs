@@ -65,13 +65,13 @@ impl OnceTable {
         self.sessions.len() * SESSION_BYTES + self.record_bytes
     }
 
-    /// Returns whether the table and one of its sessions use at most half of their limits.
+    /// Returns whether the table and one of its sessions use less than half of their limits.
     #[inline]
     pub fn is_half_empty(&self, key: SessionKey, limits: OnceLimits) -> bool {
         let session_bytes = || self.sessions.get(&key).map_or(0, TokenSession::record_bytes);
         let half_bytes = limits.session_bytes_max() / 2;
-        self.used_bytes() <= limits.bytes_max / 2
-            && (self.record_bytes <= half_bytes || session_bytes() <= half_bytes)
+        self.used_bytes() < limits.bytes_max / 2
+            && (self.record_bytes < half_bytes || session_bytes() < half_bytes)
     }
 
     /// Returns the creation time that a new session should have. It differs from `now_ms` only if the clock

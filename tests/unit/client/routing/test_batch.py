@@ -7,6 +7,7 @@ from pycluster.client.errors import (
     ArgumentError,
     ConnectionFailedError,
     ConnectionLostError,
+    NoAckError,
     NoNodeReachableError,
     SlotNotCoveredError,
     WrongTypeError,
@@ -247,6 +248,24 @@ def test_waiting_commands_fail_with_the_first_command_of_their_slot() -> None:
     one.handle_replies(only_node_batch(one), [], lost, now_ms=0)
     one.handle_replies(only_node_batch(one, 1_000), [], refused, now_ms=1_000)
     assert (first.reply, second.reply, one.has_pending()) == (refused, lost, False)
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        "NOACK The value has changed since its reply was lost",
+        "TOKENEXPIRED 1800000000000 the reply was acknowledged or dropped",
+    ],
+)
+def test_read_before_a_write_fails_if_its_record_cannot_answer_the_retry(refusal: str) -> None:
+    one = batch()
+    one.router.options.tokens.handle_support_reply([1_800_000_000_000, 300_000])
+    read, write = one.add_request(get(key_of(A))), one.add_request(incr(key_of(A)))
+    one.handle_replies(only_node_batch(one), [], ConnectionLostError(A, "reset"), now_ms=0)
+    one.handle_replies(only_node_batch(one, 10_000), [error_from_reply(refusal)], None, now_ms=10_000)
+    assert isinstance(read.reply, NoAckError | ConnectionLostError)
+    one.handle_replies(only_node_batch(one, 20_000), [1], None, now_ms=20_000)
+    assert (write.reply, one.has_pending()) == (1, False)
 
 
 @pytest.mark.parametrize("is_lost", [True, False])

@@ -6,6 +6,7 @@ use pycluster_server::clients::{SessionFlags, WaitReason, WritePause};
 use crate::testing::{Node, START_MS};
 
 const OLD: &str = "$3\r\nold\r\n";
+const CHANGED: &str = "-NOACK The value has changed";
 const OK: &str = "+OK\r\n";
 const SKIPPED: &str = "?TRYAGAIN skipped\r\n";
 
@@ -13,7 +14,9 @@ fn linked_node() -> Node {
     let mut node = Node::standalone();
     node.run("SET k old");
     node.enable_replication();
-    node.session.flags.insert(SessionFlags::PROXY_LINK | SessionFlags::SHARED_LINK);
+    node.session
+        .flags
+        .insert(SessionFlags::PROXY_LINK | SessionFlags::SHARED_LINK | SessionFlags::KEEPS_RECORDED_REPLIES);
     node
 }
 
@@ -32,16 +35,51 @@ fn run_segment(node: &mut Node, commands: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn record_of_a_read_accompanies_the_write_and_answers_a_retry_while_writes_are_refused() {
+fn digest_of_a_read_accompanies_the_write_and_answers_a_retry_while_writes_are_refused() {
     let mut node = linked_node();
-    assert_eq!(run_segment(&mut node, &["GET k", "SET k new"]), [OLD, OK]);
+    assert_eq!(run_segment(&mut node, &["GET k", "EXPIRE k 100"]), [OLD, ":1\r\n"]);
     let stream = node.take_replicated_commands();
-    assert!(stream.starts_with("MULTI") && stream.contains(OLD) && stream.contains("SET k new"), "{stream}");
+    assert!(stream.starts_with("MULTI") && stream.contains("-NOACK #") && !stream.contains(OLD), "{stream}");
     node.run("CONFIG SET min-replicas-to-write 1");
     node.core.server.waiting.pauses.pause_writes(WritePause::SWITCHOVER, &mut node.core.keyspace);
     assert_eq!(node.run(&once(0, "GET k")), OLD);
-    assert_eq!(node.run(&once(2, "GET k")), "$3\r\nnew\r\n");
     assert_eq!(node.take_replicated_commands(), "");
+}
+
+#[test]
+fn retry_of_a_recorded_read_fails_if_its_reply_has_changed() {
+    for write in ["SET k new", "DEL k", "RENAME list k"] {
+        let mut node = linked_node();
+        node.run("RPUSH list old");
+        run_segment(&mut node, &["GET k", write]);
+        assert!(node.run(&once(0, "GET k")).starts_with(CHANGED), "{write}");
+        assert!(!node.session.flags.contains(SessionFlags::CLOSE_AFTER_REPLY));
+        assert_eq!(node.run(&once(2, "GET k")), node.run("GET k"), "a read without a record runs again");
+    }
+}
+
+#[test]
+fn retry_replays_nulls_and_short_numbers() {
+    let mut node = linked_node();
+    run_segment(&mut node, &["GET n", "INCR n", "GET n", "INCR n"]);
+    assert_eq!([0, 2].map(|sequence| node.run(&once(sequence, "GET n"))), ["$-1\r\n", "$1\r\n1\r\n"]);
+}
+
+#[test]
+fn retry_accepts_the_fields_of_a_hash_in_another_order() {
+    let mut node = linked_node();
+    node.run("HSET h a x b y");
+    run_segment(&mut node, &["HGETALL h", "DEL h", "HSET h b y a x"]);
+    assert_eq!(node.run(&once(0, "HGETALL h")), node.run("HGETALL h"));
+    node.run("HSET h a y b x");
+    assert!(node.run(&once(0, "HGETALL h")).starts_with(CHANGED));
+}
+
+#[test]
+fn full_cache_records_reads() {
+    let mut node = linked_node();
+    node.run("CONFIG SET maxmemory 100kb");
+    assert_eq!(run_segment(&mut node, &["GET k", "DEL k"]), [OLD, ":1\r\n"]);
 }
 
 #[test]
@@ -78,12 +116,17 @@ fn read_is_answered_without_a_record_if_the_node_cannot_write() {
 }
 
 #[test]
-fn large_reply_interrupts_the_segment() {
-    for (bytes, start) in [(RECORDED_REPLY_BYTES_MAX, "$4096\r\n"), (SHARED_BYTES_MAX, "?LARGE\r\n")] {
+fn reply_that_the_proxy_may_request_again_interrupts_the_segment() {
+    for (is_kept, bytes, start, next) in [
+        (false, RECORDED_REPLY_BYTES_MAX, "$4096\r\n", SKIPPED),
+        (true, 200_000, "$200000\r\n", ":1\r\n"),
+        (true, SHARED_BYTES_MAX, "?LARGE\r\n", SKIPPED),
+    ] {
         let mut node = linked_node();
+        node.session.flags.set(SessionFlags::KEEPS_RECORDED_REPLIES, is_kept);
         node.run_binary(&[b"SET", b"k", &vec![b'x'; bytes]]);
         let replies = run_segment(&mut node, &["GET k", "DEL k"]);
-        assert!(replies[0].starts_with(start) && replies[1] == SKIPPED);
+        assert!(replies[0].starts_with(start) && replies[1] == next, "{bytes}");
     }
 }
 
@@ -111,9 +154,8 @@ fn replay_needs_the_permission_of_the_read() {
 fn records_of_reads_never_displace_other_records() {
     let mut node = linked_node();
     node.run("CONFIG SET once-max-memory 64kb");
-    node.run_binary(&[b"SET", b"k", &[b'x'; 4_000]]);
-    let replies = run_segment(&mut node, &[&["INCR n"][..], &["GET k"; 20]].concat());
-    assert_eq!(replies[20], SKIPPED);
+    let replies = run_segment(&mut node, &[&["INCR n"][..], &["GET k"; 500]].concat());
+    assert_eq!(replies[500], SKIPPED);
     assert_eq!(node.run(&once(0, "INCR n")), ":1\r\n");
 }
 

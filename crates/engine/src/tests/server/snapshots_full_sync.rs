@@ -169,3 +169,23 @@ fn writes_to_large_values_do_not_wait_for_a_replica_that_does_not_read() {
     let sent = String::from_utf8_lossy(&sent);
     assert!(sent.contains("m2499") && !sent.contains("after"));
 }
+
+#[test]
+fn backup_gets_its_own_snapshot_without_the_records_of_tokens() {
+    let mut host = TestServer::standalone();
+    host.core.set_now(pycluster_system::clock::Now::read());
+    let [mut client, mut backup, mut replica] = [(); 3].map(|()| host.connect());
+    let session = format!("{:012x}7000{:016x}", host.core.server.now.unix_ms(), 1);
+    host.run(&mut client, &format!("SET kept value\nONCE {session} 1 1 INCR n"));
+    host.run(&mut backup, "REPLCONF rdb-only 1");
+    backup.send("SYNC");
+    replica.send("SYNC");
+    for (tool, has_records) in [(&mut backup, false), (&mut replica, true)] {
+        let mut sent = String::new();
+        while !sent.contains("kept") {
+            host.run_until_idle();
+            sent += &String::from_utf8_lossy(&tool.received_bytes());
+        }
+        assert_eq!(sent.contains("pycluster-once"), has_records);
+    }
+}

@@ -7,8 +7,8 @@ use std::os::unix::net::UnixStream;
 
 use pycluster_protocol::proxy_link::{
     ALLOWED_NOTICE, CLIENT_COMMAND, DISCONNECTED_REPLY, DISK_READ_REPLY, LARGE_REPLY, NO_DISK_WAIT_OPTION,
-    NO_KEY_WAIT_OPTION, PERMISSION_COMMAND, PUSH_PREFIX, RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN,
-    SEGMENT_COMMAND, SHARED_BYTES_MAX, SKIPPED_REPLY, USER_CHANGED_NOTICE,
+    NO_KEY_WAIT_OPTION, PERMISSION_COMMAND, PUSH_PREFIX, SEGMENT_BEGIN, SEGMENT_COMMAND, SHARED_BYTES_MAX,
+    SKIPPED_REPLY, USER_CHANGED_NOTICE,
 };
 use pycluster_resp::frames::{FrameScanner, bulk_strings};
 use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
@@ -303,14 +303,20 @@ impl NodeLink {
             return b"-NOACK the reply was not confirmed\r\n".to_vec();
         }
         if !self.is_in_segment && !is_new {
-            node.data.replayed_reads_count += usize::from(!is_expired);
-            return recorded.filter(|_| !is_expired).unwrap_or_else(|| self.halt("TOKENEXPIRED session"));
+            let Some(recorded) = recorded.filter(|_| !is_expired) else {
+                return self.halt("TOKENEXPIRED session");
+            };
+            node.data.replayed_reads_count += 1;
+            // The recorded reply stands for its digest.
+            let reply = self.run(node, command);
+            let is_valid = self.is_halted || reply == recorded;
+            return if is_valid { reply } else { b"-NOACK The value has changed\r\n".to_vec() };
         }
         let reply = self.run_repeatable(node, command);
         if !self.is_in_segment || self.is_halted {
             return reply;
         }
-        let is_small = reply.len() <= RECORDED_REPLY_BYTES_MAX && reply != LARGE_REPLY;
+        let is_small = reply.len() <= SHARED_BYTES_MAX && reply != LARGE_REPLY;
         self.skips_segment = !is_new || !is_small || node.dice.one_in(100);
         if !self.skips_segment {
             let session = node.data.sessions.entry(token.session.clone()).or_default();

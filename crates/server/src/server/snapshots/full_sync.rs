@@ -105,20 +105,21 @@ fn begin_full_sync(
     framing: Framing,
 ) {
     save::preempt_automatic_save(keyspace, server);
-    let mut format = Format::Redis10;
-    if super::has_field_expiries(keyspace) {
-        // Redis and Valkey encode field TTLs differently. Replicas that need the other format wait for the
-        // next snapshot.
-        let format_of = |key: &ClientKey| {
-            let link = server.clients.get(*key).and_then(|client| client.session.replica.as_ref());
-            link.map_or(Format::Valkey80, |link| link.field_expiry_format())
-        };
-        format = replicas.first().map_or(format, format_of);
-        replicas.retain(|key| format_of(key) == format);
-    }
+    let has_field_expiries = super::has_field_expiries(keyspace);
+    let variant_of = |key: &ClientKey| {
+        let link = server.clients.get(*key).and_then(|client| client.session.replica.as_ref());
+        // Redis and Valkey encode field TTLs differently.
+        let expiry_format = link.map_or(Format::Valkey80, |link| link.field_expiry_format());
+        // A backup never answers a retry, and the records of writes can hold deleted values.
+        let has_records = link.is_none_or(|link| !link.snapshot_only);
+        (if has_field_expiries { expiry_format } else { Format::Redis10 }, has_records)
+    };
+    let (format, has_records) = replicas.first().map_or((Format::Redis10, true), variant_of);
+    // Replicas that need another variant wait for the next snapshot.
+    replicas.retain(|key| variant_of(key) == (format, has_records));
     let sink = ReplicaSink::new(replicas, framing, &server.clients, server.config.rdb_checksum);
     announce_full_resync(keyspace, server, &sink);
-    let header = super::start::encode_full_header(keyspace, server, Purpose::Sync, format);
+    let header = super::start::encode_full_header(keyspace, server, Purpose::Sync, format, has_records);
     keyspace.begin_snapshot_walk(header, server.config.maxmemory_policy);
     server.persistence.snapshots.running = Some(RunningSnapshot::new(Purpose::Sync, Sink::Replicas(sink)));
     server.persistence.snapshots.pacer.restart(server.now.monotonic_us);

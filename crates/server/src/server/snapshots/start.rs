@@ -46,7 +46,7 @@ pub(crate) fn begin_file_snapshot(
     let sink = FileSink::open(&mut server.persistence.snapshots.disk, settings)?;
     let format = if has_field_expiries(keyspace) { Format::Valkey80 } else { Format::Redis10 };
     keyspace.begin_snapshot_walk(
-        encode_full_header(keyspace, server, purpose, format),
+        encode_full_header(keyspace, server, purpose, format, true),
         server.config.maxmemory_policy,
     );
     server.persistence.snapshots.running = Some(RunningSnapshot::new(purpose, Sink::File(sink)));
@@ -60,13 +60,14 @@ pub fn has_field_expiries(keyspace: &Keyspace) -> bool {
     keyspace.database_numbers().any(|index| keyspace.database(index).field_expiries_len() > 0)
 }
 
-/// Encodes the header of a full snapshot, including memcached state, idempotency tokens, search index
-/// definitions and function libraries.
+/// Encodes the header of a full snapshot, including memcached state, search index definitions and function libraries.
+/// `has_records` adds the records of idempotency tokens.
 pub(super) fn encode_full_header(
     keyspace: &Keyspace,
     server: &Server,
     purpose: Purpose,
     format: Format,
+    has_records: bool,
 ) -> Encoder {
     let mut encoder = encode_base_header(keyspace, server, purpose, format);
     let has_persistence = !server.config.save.is_empty() || server.config.aof.enabled;
@@ -79,7 +80,9 @@ pub(super) fn encode_full_header(
     for (name, text) in keyspace.state_fields(server.replication.is_replica()) {
         write_aux(name, text.as_bytes(), &mut encoder);
     }
-    keyspace.once.encode(None, |message| write_aux(once::message::AUX_FIELD, message, &mut encoder));
+    if has_records {
+        keyspace.once.encode(None, |message| write_aux(once::message::AUX_FIELD, message, &mut encoder));
+    }
     if server.waiting.pauses.writes.contains(WritePause::FINAL_SAVE)
         && !server.replication.is_replica()
         && let Some(record) = server.encode_subscriptions(None)
