@@ -311,6 +311,31 @@ mod tests {
     }
 
     #[test]
+    fn function_name_follows_its_library_through_replacement_and_deletion() {
+        let mut node = Node::standalone();
+        let load = |node: &mut Node, library: &str, function: &str| {
+            let code = format!(
+                "#!lua name={library}\nserver.register_function('{function}', function() return '{library}' end)"
+            );
+            node.run_binary(&[b"FUNCTION", b"LOAD", b"REPLACE", code.as_bytes()])
+        };
+        load(&mut node, "a", "f");
+        assert_eq!(load(&mut node, "b", "F"), b"-ERR Function F already exists\r\n");
+        load(&mut node, "a", "g");
+        load(&mut node, "b", "F");
+        node.expect(&[
+            ("FCALL f 0", "$1\r\nb\r\n"),
+            ("FUNCTION DELETE b", "+OK\r\n"),
+            ("FCALL f 0", "-ERR Function not found\r\n"),
+            ("FCALL G 0", "$1\r\na\r\n"),
+            ("FUNCTION DELETE a", "+OK\r\n"),
+            ("FUNCTION DELETE a", "-ERR Library not found\r\n"),
+            ("FCALL g 0", "-ERR Function not found\r\n"),
+        ]);
+        assert_eq!(node.core.server.scripting.libraries.code_bytes(), 0);
+    }
+
+    #[test]
     fn broken_library_from_a_file_does_not_affect_other_libraries() {
         let mut node = Node::standalone();
         let codes = vec![LIBRARY_CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];

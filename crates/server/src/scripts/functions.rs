@@ -1,6 +1,6 @@
 //! The compiled functions of the stored libraries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use pycluster_lua::{CompiledRef, Interpreter};
 use pycluster_protocol::CommandError;
@@ -35,6 +35,8 @@ pub struct Functions {
     /// The Lua interpreter, created on first use.
     pub machine: Option<Box<Interpreter>>,
     loaded: BTreeMap<Vec<u8>, LoadedLibrary>,
+    /// The library and the position of each function, by the function's name in lower case.
+    positions: HashMap<Vec<u8>, (Vec<u8>, usize)>,
     /// The version of [`Libraries`] that was last synced.
     synced_version: u64,
     /// The `redis-version` setting, which libraries can read while they are being loaded.
@@ -44,7 +46,7 @@ pub struct Functions {
 impl Functions {
     /// Returns the number of functions.
     pub fn count(&self) -> usize {
-        self.loaded.values().map(|library| library.functions.len()).sum()
+        self.positions.len()
     }
 
     /// Returns the memory used by the interpreter, in bytes.
@@ -59,26 +61,33 @@ impl Functions {
 
     /// Looks up a function by name, ignoring case.
     pub fn find(&self, name: &[u8]) -> Option<&Function> {
-        let functions = self.loaded.values().flat_map(|library| &library.functions);
-        functions.into_iter().find(|function| function.name.eq_ignore_ascii_case(name))
+        let (library, position) = self.positions.get(&name.to_ascii_lowercase())?;
+        self.library_functions(library).get(*position)
     }
 
     /// Applies the changes made to `libraries` since the last call. A library that fails to load has no
     /// functions, and the error is logged.
     pub fn sync_with(&mut self, libraries: &Libraries) {
-        if self.synced_version == libraries.version() {
-            return;
+        if self.synced_version != libraries.version() {
+            self.sync_libraries(libraries, libraries.only_change_since(self.synced_version));
         }
+    }
+
+    /// Syncs the library `only`, or else all libraries.
+    fn sync_libraries(&mut self, libraries: &Libraries, only: Option<&[u8]>) {
         self.synced_version = libraries.version();
-        let obsolete: Vec<Vec<u8>> = self
-            .loaded
-            .iter()
-            .filter(|(name, loaded)| libraries.get(name).is_none_or(|library| library.code != loaded.code))
-            .map(|(name, _)| name.clone())
-            .collect();
-        obsolete.iter().for_each(|name| self.unload(name));
-        let missing: Vec<&Library> =
-            libraries.iter().filter(|library| !self.loaded.contains_key(&library.name)).collect();
+        let (loaded_names, mut missing): (Vec<Vec<u8>>, Vec<&Library>) = match only {
+            Some(name) => (vec![name.to_vec()], libraries.get(name).into_iter().collect()),
+            None => (self.loaded.keys().cloned().collect(), libraries.iter().collect()),
+        };
+        for name in &loaded_names {
+            if self.loaded.get(name).map(|loaded| &loaded.code)
+                != libraries.get(name).map(|stored| &stored.code)
+            {
+                self.unload(name);
+            }
+        }
+        missing.retain(|library| !self.loaded.contains_key(&library.name));
         for library in missing {
             if let Err(error) = self.load(library) {
                 let (name, reason) =
@@ -96,16 +105,14 @@ impl Functions {
 
     /// Unloads the libraries that are not in `all` or are replaced by a library in `new`.
     pub fn unload_replaced(&mut self, all: &Libraries, new: &[Library]) {
-        let is_obsolete =
-            |name: &Vec<u8>| !all.contains(name) || new.iter().any(|library| library.name == *name);
-        let obsolete: Vec<Vec<u8>> = self.loaded.keys().filter(|name| is_obsolete(name)).cloned().collect();
+        new.iter().for_each(|library| self.unload(&library.name));
+        let obsolete: Vec<Vec<u8>> = self.loaded.keys().filter(|name| !all.contains(name)).cloned().collect();
         obsolete.iter().for_each(|name| self.unload(name));
     }
 
     /// Like [`Functions::sync_with`], but syncs even if `libraries` has not changed.
     pub fn force_sync_with(&mut self, libraries: &Libraries) {
-        self.synced_version = 0;
-        self.sync_with(libraries);
+        self.sync_libraries(libraries, None);
     }
 
     /// Executes a library to register its functions, replacing any library of the same name.
@@ -149,6 +156,9 @@ impl Functions {
             return Err(error);
         }
         self.unload(&library.name);
+        for (position, function) in functions.iter().enumerate() {
+            self.positions.insert(function.name.to_ascii_lowercase(), (library.name.clone(), position));
+        }
         self.loaded.insert(library.name.clone(), LoadedLibrary { code: library.code.clone(), functions });
         Ok(())
     }
@@ -157,7 +167,8 @@ impl Functions {
         if functions.is_empty() {
             return Err(CommandError::from_static("ERR No functions registered"));
         }
-        for (index, function) in functions.iter().enumerate() {
+        let mut names = HashSet::new();
+        for function in functions {
             let name = &function.name;
             if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_') {
                 return Err(CommandError::from_static(
@@ -165,12 +176,11 @@ impl Functions {
                      character long",
                 ));
             }
-            if functions[..index].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
+            if !names.insert(name.to_ascii_lowercase()) {
                 return Err(CommandError::from_static("ERR Function already exists in the library"));
             }
-            let other_functions = self.loaded.iter().filter(|(other, _)| **other != library.name);
-            let mut other_functions = other_functions.flat_map(|(_, loaded)| &loaded.functions);
-            if other_functions.any(|other| other.name.eq_ignore_ascii_case(name)) {
+            if self.positions.get(&name.to_ascii_lowercase()).is_some_and(|(other, _)| *other != library.name)
+            {
                 return Err(CommandError::with_quoted_input("ERR Function ", name, " already exists"));
             }
         }
@@ -179,6 +189,9 @@ impl Functions {
 
     fn unload(&mut self, name: &[u8]) {
         if let Some(library) = self.loaded.remove(name) {
+            for function in &library.functions {
+                self.positions.remove(&function.name.to_ascii_lowercase());
+            }
             self.drop_all(library.functions);
         }
     }

@@ -67,7 +67,10 @@ impl Library {
 #[derive(Clone, Debug, Default)]
 pub struct Libraries {
     by_name: BTreeMap<Vec<u8>, Library>,
+    code_bytes: usize,
     version: u64,
+    /// The previous version and the name of the changed library, if the last change concerned only one.
+    last_change: Option<(u64, Vec<u8>)>,
 }
 
 /// The source of version numbers, which are unique across all `Libraries` instances.
@@ -80,12 +83,18 @@ impl Libraries {
         let libraries = codes.iter().filter_map(|code| Library::parse(code).ok());
         let read: BTreeMap<_, _> = libraries.map(|library| (library.name.clone(), library)).collect();
         let skipped = count.saturating_sub(read.len()) as u64;
-        (Self { by_name: read, version: next_version() }, skipped)
+        let code_bytes = read.values().map(|library| library.code.len()).sum();
+        (Self { by_name: read, code_bytes, version: next_version(), last_change: None }, skipped)
     }
 
     /// Returns a version number that changes with every modification.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// Returns the name of the only library that can differ from `version`, if that is the previous version.
+    pub fn only_change_since(&self, version: u64) -> Option<&[u8]> {
+        self.last_change.as_ref().filter(|(previous, _)| *previous == version).map(|(_, name)| &name[..])
     }
 
     /// Looks up a library by name.
@@ -99,7 +108,7 @@ impl Libraries {
 
     /// Returns the total size of the libraries' source, in bytes.
     pub fn code_bytes(&self) -> usize {
-        self.iter().map(|library| library.code.len()).sum()
+        self.code_bytes
     }
 
     pub fn is_empty(&self) -> bool {
@@ -118,20 +127,20 @@ impl Libraries {
 
     /// Adds a library, replacing any library of the same name.
     pub fn insert(&mut self, library: Library) {
-        self.version = next_version();
+        self.remove(&library.name);
+        self.code_bytes += library.code.len();
         self.by_name.insert(library.name.clone(), library);
     }
 
     /// Removes a library. Returns whether it existed.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        self.version = next_version();
-        self.by_name.remove(name).is_some()
+        self.last_change = Some((std::mem::replace(&mut self.version, next_version()), name.to_vec()));
+        self.by_name.remove(name).inspect(|removed| self.code_bytes -= removed.code.len()).is_some()
     }
 
     /// Removes all libraries.
     pub fn clear(&mut self) {
-        self.version = next_version();
-        self.by_name.clear();
+        *self = Self { version: next_version(), ..Self::default() };
     }
 }
 
