@@ -151,6 +151,12 @@ def preload_for_c_forks(*modules: str) -> None:
                 importlib.import_module(f"pycluster.client.{name}")
 
 
+def may_fork_from_c() -> bool:
+    """Return whether this is uWSGI's master process, in which no thread of ours should outlive its call."""
+    worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
+    return worker_id is not None and worker_id() == 0
+
+
 def _wait_for_blocks() -> None:
     check_fork()
     deadline_s, thread_id = time.monotonic() + FORK_DELAY_MAX_S, threading.get_ident()

@@ -1,7 +1,6 @@
 """Locks for the Django cache, compatible with the django-redis lock API."""
 
 import asyncio
-import contextlib
 import weakref
 from collections.abc import Mapping
 from types import SimpleNamespace
@@ -13,12 +12,11 @@ from pycluster.client.connections.event_loop import asyncio_loop
 from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns.django.arguments import to_seconds
-from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
+from pycluster.client.patterns.errors import LockError, LockTimeoutError
 from pycluster.client.patterns.locks.lock import AsyncLock, Lock, start_renewal, stop_renewal
 from pycluster.client.patterns.locks.locking import Held, LockSteps
 from pycluster.client.patterns.steps.durations import SECONDS_MAX
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.runtime import clock
 
 LOCK_TTL_DEFAULT_S: Final = 10.0
 _WAIT_S_MAX: Final = SECONDS_MAX - 1
@@ -109,7 +107,7 @@ class _Ownership:
         """
         if self._renewing_client is not None and held.owner:
             locks = _callers_locks()
-            locks -= {one for one in locks if not _is_valid(one)}  # lost, or released by another caller
+            locks -= {one for one in locks if not one._is_valid()}  # lost, or released by another caller
             locks.add(held)
             start_renewal(self._renewing_client, self._steps, held)
 
@@ -121,21 +119,17 @@ class _Ownership:
             if self.held is held:
                 self._record.held = None
 
-    def extend(self, additional_time: Any, replace_ttl: bool) -> Steps[None]:
-        """Change the TTL, unless it would not be positive or would expire before the next renewal."""
-        held = self.require("extended")
-        remaining_ms = max(1, held.until_ms - clock.monotonic_ms())
-        ttl_ms = round(1_000 * to_seconds(additional_time)) + (0 if replace_ttl else remaining_ms)
-        ttl_ms_min = 1 if self._renewing_client is None else self._steps.ttl_ms
-        return self._steps.renew(held, max(ttl_ms_min, ttl_ms if ttl_ms > 0 else remaining_ms))
+    def extend(self, additional_time: Any, replace_ttl: bool) -> Steps[bool]:
+        """Change the TTL of the current acquisition."""
+        return self._steps.extend(self.require("extended"), additional_time, replace_ttl)
 
 
-def _is_valid(held: Held | None) -> bool:
-    with contextlib.suppress(LockLostError):
-        if held is not None:
-            held.check()
-            return True
-    return False
+def _refuse_token(token: object) -> None:
+    if token is not None:
+        raise UsageError(
+            "acquire() takes no token, because callers with equal tokens would all hold the lock; "
+            "to release it in another thread, share a lock with thread_local=False"
+        )
 
 
 class CacheLock(Lock):
@@ -160,6 +154,7 @@ class CacheLock(Lock):
         blocking_timeout: float | None = None,
         *,
         sleep: float | None = None,
+        token: object = None,
     ) -> Any:
         """Acquire the lock. Return a truthy value on success.
 
@@ -168,7 +163,9 @@ class CacheLock(Lock):
                 immediately when the lock is held. Defaults to the lock's ``blocking``.
             blocking_timeout: Wait at most this many seconds, and return False on timeout.
             sleep: Has no effect, because a release wakes the waiters.
+            token: Must be None. The lock generates its own token.
         """
+        _refuse_token(token)
         if (held := self._driver.run(self._ownership.acquire(blocking, blocking_timeout))) is None:
             return False
         try:
@@ -195,8 +192,7 @@ class CacheLock(Lock):
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
         LockLostError.
         """
-        self._driver.run(self._ownership.extend(additional_time, replace_ttl))
-        return True
+        return self._driver.run(self._ownership.extend(additional_time, replace_ttl))
 
     def reacquire(self) -> bool:
         """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
@@ -238,8 +234,10 @@ class AsyncCacheLock(AsyncLock):
         blocking_timeout: float | None = None,
         *,
         sleep: float | None = None,
+        token: object = None,
     ) -> Any:
         """Acquire the lock. See :meth:`CacheLock.acquire`."""
+        _refuse_token(token)
         if (held := await self._driver.run(self._ownership.acquire(blocking, blocking_timeout))) is None:
             return False
         try:
@@ -266,8 +264,7 @@ class AsyncCacheLock(AsyncLock):
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``. Raises
         LockLostError.
         """
-        await self._driver.run(self._ownership.extend(additional_time, replace_ttl))
-        return True
+        return await self._driver.run(self._ownership.extend(additional_time, replace_ttl))
 
     async def reacquire(self) -> bool:
         """Reset the lock's TTL to its full ``timeout``. Raises LockLostError."""
@@ -280,4 +277,4 @@ class AsyncCacheLock(AsyncLock):
 
     def owned(self) -> bool:
         """Return whether this caller holds the lock. The check is local, so it misses a recent deletion."""
-        return _is_valid(self._ownership.held)
+        return (held := self._ownership.held) is not None and held._is_valid()

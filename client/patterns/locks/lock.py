@@ -20,7 +20,7 @@ from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
-from pycluster.client.patterns.steps.renewer import RENEWER, RETRIES_PER_INTERVAL
+from pycluster.client.patterns.steps.renewer import RENEWER, RETRIES_PER_INTERVAL, renewal_client
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
@@ -81,7 +81,9 @@ class Lock:
         self._driver = BlockingDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
         policy = OutagePolicy.from_mode(cluster, outage)
-        self._steps = LockSteps(name, ttl, wait, wait_slice_s, self._driver.waiters, policy)
+        self._steps = LockSteps(
+            name, ttl, wait, wait_slice_s, self._driver.waiters, policy, run=self._driver.run
+        )
         self._auto_renew = renew
         self._thread = ThreadLocal()  # owns the `Held` of each block, so a renewal ends with its thread
 
@@ -151,10 +153,10 @@ def start_renewal(
         if is_needed is not None and not is_needed():
             stop_renewal(held)
             return
-        if held.until_ms - clock.monotonic_ms() > steps.ttl_ms:
-            return  # the holder has extended the lock
+        if steps.is_extended(held):
+            return
         try:
-            is_held = BlockingDriver(cluster).run(steps.try_renew(held))
+            is_held = BlockingDriver(renewal_client(cluster)).run(steps.try_renew(held))
         except ClusterError as exc:
             if clock.monotonic_ms() < held.until_ms:
                 log.warning("failed to renew lock %s, will retry: %s", describe_key(held.name), exc)
@@ -163,6 +165,7 @@ def start_renewal(
         if not is_held and RENEWER.stop(held):  # a renewal that follows the release is not a loss
             held.lost = True
 
+    held._is_renewed = True
     if held.owner:
         RENEWER.start(held, renew, max(1, steps.ttl_ms // RENEWALS_PER_TTL))
 
@@ -211,7 +214,9 @@ class AsyncLock:
         self._driver = AsyncDriver(cluster)
         wait_slice_s = min(1.0, cluster.options.timeout_s / 2)
         policy = OutagePolicy.from_mode(cluster, outage)
-        self._steps = LockSteps(name, ttl, wait, wait_slice_s, self._driver.waiters, policy)
+        self._steps = LockSteps(
+            name, ttl, wait, wait_slice_s, self._driver.waiters, policy, run=self._driver.run
+        )
         self._auto_renew = renew
         self._blocks: list[_AsyncBlock] = []
 
@@ -240,6 +245,7 @@ class AsyncLock:
             raise
         self._blocks.append(block)
         if self._auto_renew:
+            held._is_renewed = True
             block.group.start_soon(self._renew_block, block)
         return held
 
@@ -280,7 +286,8 @@ class AsyncLock:
             with anyio.move_on_after((held.until_ms - clock.monotonic_ms()) / 1_000) as validity:
                 await anyio.sleep(pause_s)
                 try:
-                    await self.renew(held)
+                    if not self._steps.is_extended(held):
+                        await self.renew(held)
                     # A busy event loop may have read the reply late.
                     pause_s = max(0, (held.until_ms - clock.monotonic_ms()) / 1_000 - margin_s)
                 except LockLostError:

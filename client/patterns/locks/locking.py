@@ -10,7 +10,10 @@ A pycluster node recognises the owner and fencing tokens, and does not evict the
 """
 
 import enum
+import inspect
 import logging
+from collections.abc import Callable, Generator
+from datetime import timedelta
 from typing import Any, Final
 
 import attrs
@@ -18,7 +21,7 @@ import attrs
 from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, LOCK_DELAY_LUA
 from pycluster.client.errors import ClusterError, maybe_executed
 from pycluster.client.key_names import describe_key
-from pycluster.client.patterns.errors import LockLostError, LockTimeoutError
+from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.outages import OutagePolicy, record_failure
@@ -117,6 +120,10 @@ return 1
 )
 
 
+type Run = Callable[[Steps[Any]], Any]
+"""The ``run`` method of a blocking or async driver."""
+
+
 class _Attempt(enum.Enum):
     """The outcome of `_ACQUIRE_SCRIPT`."""
 
@@ -142,6 +149,8 @@ class Held:
     owner: str = attrs.field(repr=False)
     until_ms: int = attrs.field(repr=False)
     lost: bool = False
+    _steps: LockSteps | None = attrs.field(default=None, init=False, repr=False)
+    _is_renewed: bool = attrs.field(default=False, init=False, repr=False)
 
     def check(self) -> None:
         """Raise LockLostError if the lock has expired or is known to be lost.
@@ -149,8 +158,48 @@ class Held:
         The check is local and cheap, so call it before each step of your work. A deleted lock is only
         detected at the next renewal. Call ``lock.renew(held)`` to check with the server immediately.
         """
-        if self.lost or clock.monotonic_ms() >= self.until_ms:
+        if not self._is_valid():
             raise LockLostError(self.name, "expired while it was held; another caller may have acquired it")
+
+    def extend(self, additional_time: Duration, replace_ttl: bool = False) -> Any:
+        """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``, and return True.
+
+        Await the result for an async lock. Raises LockLostError.
+        """
+        steps, run = self._binding()
+        return run(steps.extend(self, additional_time, replace_ttl))
+
+    def owned(self) -> Any:
+        """Return whether the server still has this lock. Await the result for an async lock."""
+        steps, run = self._binding()
+        if inspect.iscoroutinefunction(run):
+            return _OwnershipQuery(self._is_valid(), lambda: run(steps.is_held_by(self)))
+        return run(steps.is_held_by(self))
+
+    def _is_valid(self) -> bool:
+        return not self.lost and clock.monotonic_ms() < self.until_ms
+
+    def _binding(self) -> tuple[LockSteps, Run]:
+        if self._steps is None or self._steps.run is None:
+            raise LockError(self.name, "has no client in this copy of its `Held`; call the lock's `renew`")
+        return self._steps, self._steps.run
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Held, (self.name, self.token, self.owner, self.until_ms, self.lost)
+
+
+@attrs.frozen
+class _OwnershipQuery:
+    """Queries the server when awaited. Unlike a coroutine, which is always true, it has the local result."""
+
+    _is_valid: bool
+    _query: Callable[[], Any]
+
+    def __bool__(self) -> bool:
+        return self._is_valid
+
+    def __await__(self) -> Generator[Any, Any, bool]:
+        return bool((yield from self._query().__await__()))
 
 
 class LockSteps:
@@ -164,6 +213,7 @@ class LockSteps:
         waiters: The client's waiting callers.
         outage: The behaviour during an outage.
         ignores_memory_limits: Whether the lock can be acquired on a server whose memory is full.
+        run: Executes the steps of the methods of :class:`Held`.
     """
 
     def __init__(
@@ -176,7 +226,9 @@ class LockSteps:
         outage: OutagePolicy | None = None,
         *,
         ignores_memory_limits: bool = False,
+        run: Run | None = None,
     ) -> None:
+        self.run = run
         self.name, self._wakeup_key = name, same_slot_key(name, ":free")
         self._keys = [name, same_slot_key(name, ":held")]
         self._fence_key, self._turn_key = same_slot_key(name, ":fence"), same_slot_key(name, ":turn")
@@ -220,7 +272,12 @@ class LockSteps:
                 self.name, "cannot be acquired because the cluster is unavailable or refuses writes"
             )
         log.info("continuing without lock %s because the cluster is unavailable", describe_key(self.name))
-        return Held(self.name, 0, "", FOREVER_MS)
+        return self._held(0, "", FOREVER_MS)
+
+    def _held(self, token: int, owner: str, until_ms: int) -> Held:
+        held = Held(self.name, token, owner, until_ms)
+        held._steps = self
+        return held
 
     def _acquire(self, ticket: Ticket, wait_ms: int, end_ms: int, *, is_fail_fast: bool) -> Steps[Held]:
         if ticket.outage is not None:
@@ -235,7 +292,7 @@ class LockSteps:
             should_yield = not is_woken and sent_ms < end_ms
             attempt, detail, holder = yield from self._try_acquire(ticket, owner, should_yield)
             if attempt is _Attempt.ACQUIRED:
-                return Held(self.name, detail, owner, sent_ms + self.ttl_ms)
+                return self._held(detail, owner, sent_ms + self.ttl_ms)
             remaining_ms = end_ms - clock.monotonic_ms()
             if remaining_ms > 0:
                 is_overtaken |= is_woken
@@ -312,6 +369,21 @@ class LockSteps:
         if not (yield from self.try_renew(held, ttl_ms)):
             held.lost = True
         held.check()
+
+    def extend(self, held: Held, additional_time: Duration, replace_ttl: bool) -> Steps[bool]:
+        """Change the TTL, unless it would not be positive or would expire before the next renewal."""
+        remaining_ms = max(1, held.until_ms - clock.monotonic_ms())
+        seconds = (
+            additional_time.total_seconds() if isinstance(additional_time, timedelta) else additional_time
+        )
+        ttl_ms = round(1_000 * float(seconds)) + (0 if replace_ttl else remaining_ms)
+        ttl_ms_min = self.ttl_ms if held._is_renewed else 1
+        yield from self.renew(held, max(ttl_ms_min, ttl_ms if ttl_ms > 0 else remaining_ms))
+        return True
+
+    def is_extended(self, held: Held) -> bool:
+        """Return whether a renewal would shorten the lock."""
+        return held.until_ms - clock.monotonic_ms() > self.ttl_ms
 
     def try_renew(self, held: Held, ttl_ms: int | None = None) -> Steps[bool]:
         """Like :meth:`renew`, but return False if the lock was lost."""

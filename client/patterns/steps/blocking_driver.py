@@ -13,7 +13,7 @@ from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.forks import check_fork, track_forks
 from pycluster.client.patterns.steps.deletion_queue import QUEUED, is_queued, replay_first
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available, record_failure
-from pycluster.client.patterns.steps.renewer import RENEWER
+from pycluster.client.patterns.steps.renewer import RENEWER, renewal_client
 from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
@@ -128,7 +128,7 @@ class BlockingDriver:
             try:
                 RENEWER.start(
                     step,
-                    lambda _: self.run(renewal.steps(), hurry=hurry),
+                    lambda _: BlockingDriver(renewal_client(self.client)).run(renewal.steps(), hurry=hurry),
                     renewal.interval_ms,
                     renewal.first_ms,
                 )

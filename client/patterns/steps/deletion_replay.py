@@ -8,13 +8,9 @@ import itertools
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final
+from typing import Final
 
-import attrs
-
-from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
-from pycluster.client.options import ClientOptions
 from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.deletion_queue import (
     DELETIONS,
@@ -26,6 +22,7 @@ from pycluster.client.patterns.steps.deletion_queue import (
 )
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.outages import AnyCluster
+from pycluster.client.patterns.steps.own_client import own_client
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.routing.outages import assess_failure
 
@@ -52,7 +49,7 @@ def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]
         source: The client whose settings to use.
         should_exit: Takes whether the thread is idle, and returns whether it must exit.
     """
-    target, client, idle_passes = target_of(source), _own_client(source), 0
+    target, client, idle_passes = target_of(source), own_client(source), 0
     driver = BlockingDriver(client, replays_first=False)
     try:
         while not should_exit(idle_passes >= IDLE_PASSES_MAX):
@@ -69,13 +66,6 @@ def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]
             time.sleep(INTERVAL_MS / 1_000)
     finally:
         client.close()
-
-
-def _own_client(source: AnyCluster) -> Cluster[Any]:
-    """Create a client that knows the same nodes as ``source``, whose seeds may have failed."""
-    names = [field.name for field in attrs.fields(ClientOptions) if field.init and field.name != "on_event"]
-    settings: dict[str, Any] = {name: getattr(source.options, name) for name in names}
-    return Cluster(None, seeds=[*source._seeds, *source.primaries, *source.replicas], **settings)
 
 
 def _replay(target: Target, shards: Iterable[list[str]]) -> Steps[None]:

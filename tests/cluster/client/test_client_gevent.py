@@ -6,6 +6,8 @@ import sys
 import pytest
 from support.type_checkers import CHECKOUT
 
+from pycluster.supervisor.testing.local_cluster import LocalCluster
+
 PROGRAM = """
 from gevent import monkey; monkey.patch_all()
 import os, sys
@@ -77,3 +79,75 @@ def test_waiting_greenlet_does_not_block_other_greenlets(address: tuple[str, int
     command = [sys.executable, "-c", PROGRAM, address[0], str(address[1])]
     result = subprocess.run(command, capture_output=True, text=True, timeout=120, cwd=CHECKOUT / "tests")
     assert (result.returncode, result.stdout) == (0, "done\n"), result.stderr
+
+
+BLOCKED_HOLDER = """
+import os, sys
+from time import monotonic, sleep as native_sleep
+{early_patch}
+from pycluster.client import Cluster
+from pycluster.client.patterns import Cache, Lock
+from pycluster.client.patterns.cache import load_locks
+from pycluster.client.patterns.steps import renewer
+
+cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30, connect_timeout_s=30, pool_size_max=1)
+name = f"blocked:{{os.getpid()}}"
+with Lock(cluster, name):
+    from gevent import monkey; monkey.patch_all()
+renewer.IDLE_TIMEOUT_MS, load_locks.RENEWAL_INTERVAL_MS = 1, 10
+
+def block_until(is_done):
+    end_s = monotonic() + 60
+    while not is_done():
+        assert monotonic() < end_s
+        native_sleep(0.005)
+
+def hold():
+    with Lock(cluster, name, ttl=60) as held:
+        first_ms = held.until_ms
+        (job,) = renewer.RENEWER._jobs.values()
+        job.due_ms = 0
+        block_until(lambda: held.until_ms > first_ms)
+
+def load():
+    def replace(*args):
+        renewals.append((yield from original(*args)))
+    renewals, original = [], load_locks.CompareAndSet.replace
+    load_locks.CompareAndSet.replace = replace
+    block_until(lambda: renewals)
+    load_locks.CompareAndSet.replace = original
+    return renewals[0]
+
+def count_descriptors():
+    block_until(lambda: not renewer.RENEWER._alive)
+    return len(os.listdir("/proc/self/fd"))
+
+hold()
+descriptors = count_descriptors()
+hold()
+assert count_descriptors() == descriptors
+assert Cache(cluster).get_or_load(name + ":value", load, 60) is True
+
+# A child renews its own locks, and the process exits while its thread has an event loop.
+renewer.IDLE_TIMEOUT_MS = 600_000
+hold()
+if not (child := os.fork()):
+    hold()
+    sys.exit()
+assert os.waitpid(child, 0)[1] == 0
+print("done")
+"""
+
+
+@pytest.mark.gate_cases("early")
+@pytest.mark.parametrize(
+    "patch", ["from gevent import monkey; monkey.patch_all()", ""], ids=["early", "late"]
+)
+def test_leases_are_renewed_while_their_holder_waits_in_c(
+    pycluster_cluster: LocalCluster, patch: str
+) -> None:
+    pytest.importorskip("gevent")
+    program = BLOCKED_HOLDER.format(early_patch=patch)
+    command = [sys.executable, "-W", "ignore", "-c", program, *map(str, pycluster_cluster.address)]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert (result.returncode, result.stdout, result.stderr) == (0, "done\n", "")

@@ -28,7 +28,6 @@ RESET_LOCKS = {
     "patterns/steps/blocking_driver.py",
     "patterns/steps/deletion_queue.py",
     "patterns/steps/dropped.py",
-    "patterns/steps/renewer.py",
 }
 """The files whose locks a forked child replaces or never uses."""
 
@@ -81,8 +80,9 @@ CASES = {
     },
     "renewals without MADV_WIPEONFORK": {
         "setup": "mmap.MAP_PRIVATE = mmap.MAP_SHARED  # the kernel then rejects the advice\n"
-        "from pycluster.client.patterns.steps.renewer import RENEWER",
-        "lock": "RENEWER._lock",
+        "from pycluster.client.patterns.steps.renewer import RENEWER\n"
+        "renewed = threading.Event(); RENEWER.start(renewed, threading.Event.set, 60_000, 1); renewed.wait()",
+        "lock": "threading.Lock()",
         "while_held": FOREVER,
         "in_child": "done = threading.Event(); RENEWER.start(done, threading.Event.set, 1); done.wait()",
     },
@@ -105,6 +105,22 @@ def test_child_proceeds_although_another_thread_held_a_lock_before_the_fork(case
     command = [sys.executable, "-W", "ignore", "-c", PROGRAM.format(fork=fork, **CASES[case])]
     done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=CHECKOUT / "tests")
     assert (done.stdout, done.stderr) == ("0\n", "")
+
+
+def test_renewer_leaves_no_thread_for_a_fork_by_uwsgi():
+    program = """
+import sys, threading, time, types
+sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0)
+from pycluster.client.patterns.steps import renewer
+renewer.JOIN_TIMEOUT_MS = renewer.IDLE_TIMEOUT_MS = 600_000
+for first_ms in (1, None):
+    renewed = threading.Event()
+    renewer.RENEWER.start(renewed, threading.Event.set, 60_000, first_ms)
+    assert first_ms is None or renewed.wait()
+    assert renewer.RENEWER.stop(renewed)
+    assert not renewer.RENEWER._alive
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=120)
 
 
 @pytest.mark.parametrize("fork", FORKS)
