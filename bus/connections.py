@@ -10,7 +10,7 @@ import trio
 from pycluster.bus.hosts import Peers
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.stream import PeerStream
-from pycluster.bus.pubsub.hub import FrameSender, PubSubHub
+from pycluster.bus.pubsub.hub import FrameSender, PubSubHub, publishing_members
 from pycluster.bus.requests.host_removal import remove_host
 from pycluster.bus.requests.member_handler import MemberHandler
 from pycluster.bus.requests.node_links import NodeLinks
@@ -95,15 +95,10 @@ class Bus:
             has_supervisor=has_supervisor,
             get_state_write_ms=lambda: host.nodes.state_write_ms,
         )
-        publishing = [
-            member
-            for member in host.cluster_map.members
-            # Nodes that serve plain ports keep pub/sub local, like a standalone server.
-            if not host.cluster_map.shards_by_id[member.shard_id].plain_port
-        ]
         self.pubsub = PubSubHub(
-            [member.node_id for member in publishing if member.host_id == host.host_id],
-            {member.host_id for member in publishing} - {host.host_id},
+            member.node_id
+            for member in publishing_members(host.cluster_map)
+            if member.host_id == host.host_id
         )
         self._has_supervisor = has_supervisor
         self.replacement_requested = trio.Event()

@@ -11,9 +11,13 @@ connection.
 
 A receiver that loses the connection makes its nodes disconnect their subscribers, unless the sender has
 reported that it is idle, as it does when all its nodes have stopped in order.
+
+New subscriptions wait for a disconnected host until it has *failed*: it is fenced, and its nodes refuse
+`PUBLISH`. A node disconnects the subscribers that it has confirmed after a timeout when that wait ends.
 """
 
 import logging
+import math
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -25,10 +29,11 @@ import trio
 from pycluster.bus.peers.handshake import PeerError
 from pycluster.bus.peers.links import mass_outage_delay_s
 from pycluster.bus.peers.stream import PeerStream, reason_of
-from pycluster.bus.pubsub.hub import PubSubHub
+from pycluster.bus.pubsub.hub import PubSubHub, publishing_members
 from pycluster.bus.pubsub.queue import CHUNK_BYTES, MessageQueue
 from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME, PubSubRelay
 from pycluster.bus.runner.runner import HostRunner
+from pycluster.cluster.consensus.leases import GRANT_DURATION_MS
 from pycluster.cluster.map.cluster_map import ClusterMap, HostId
 from pycluster.cluster.messages.local import MessageError, decode, encode, message_class
 from pycluster.cluster.messages.pubsub import FromBus, PeerListingBegin
@@ -47,6 +52,8 @@ RECONNECT_DELAY_MAX_S = 1.0
 CLUSTER_MAP_TIMEOUT_S = 2.0
 """How long to wait for a cluster map that includes another host's new node."""
 FINAL_SEND_TIMEOUT_S = 0.5
+FAILURE_DELAY_S = GRANT_DURATION_MS / 1_000
+"""How much longer than its fence a host may publish: its node timeout starts when its lease expires."""
 MULTIPART_BYTES_MAX = 64 << 20
 """Size limit for a multi-part message, larger than any batch that a node sends."""
 _GAP_WARNING = (
@@ -144,9 +151,13 @@ class PubSubBridge:
         """The queues whose host would take the end of its connection for a gap."""
         self._has_sent = trio.Event()
         self._streams: dict[PeerStream, HostId] = {}
-        self._fenced: frozenset[HostId] = frozenset()
+        self._incoming: dict[trio.CancelScope, HostId] = {}
+        self._fenced = runner.host.cluster_map.fenced_hosts
+        self._fails_at_s: dict[HostId, float] = {}
+        """The fenced hosts that have not failed yet."""
         self._reconnect_events: dict[HostId, trio.Event] = {}
         """For each unreachable host, an event that is set when that host connects or is unfenced."""
+        self._report_live_hosts(runner.host.cluster_map)
 
     async def run(self) -> None:
         """Maintain connections to all other hosts that have nodes, until cancelled."""
@@ -164,7 +175,10 @@ class PubSubBridge:
                     self._queues[host_id] = queue = MessageQueue(f"host {host_id:.8}")
                     tasks.start_soon(self._maintain_connection, host_id, queue, scope)
                 self._set_fenced(cluster_map.fenced_hosts)
-                await self._wait_for_change(cluster_map)
+                self._close_failed_connections()
+                self._report_live_hosts(cluster_map)
+                with trio.move_on_at(min(self._fails_at_s.values(), default=math.inf)):
+                    await self._wait_for_change(cluster_map)
 
     async def wait_until_idle(self) -> None:
         """Before the bus stops, wait briefly for the last messages of the stopped nodes to leave."""
@@ -176,11 +190,27 @@ class PubSubBridge:
     def _set_fenced(self, fenced: frozenset[HostId]) -> None:
         """Probe fenced hosts every second, so that subscribers and publishers do not wait for a dead host."""
         changed, self._fenced = fenced ^ self._fenced, fenced
+        self._fails_at_s = {host_id: at_s for host_id, at_s in self._fails_at_s.items() if host_id in fenced}
+        self._fails_at_s |= dict.fromkeys(changed & fenced, trio.current_time() + FAILURE_DELAY_S)
         for host_id in (changed - fenced) & self._reconnect_events.keys():
             self._reconnect_events[host_id].set()
         for stream, host_id in self._streams.items():
             if host_id in changed:
                 stream.set_probes(is_relaxed=host_id not in fenced)
+
+    def _close_failed_connections(self) -> None:
+        """Close the connections from hosts that have just failed. TCP would keep those of a hung bus open."""
+        failed = {host_id for host_id, at_s in self._fails_at_s.items() if at_s <= trio.current_time()}
+        for host_id in failed:
+            del self._fails_at_s[host_id]
+        for scope, host_id in self._incoming.items():
+            if host_id in failed:
+                scope.cancel()
+
+    def _report_live_hosts(self, cluster_map: ClusterMap) -> None:
+        hosts = frozenset(member.host_id for member in publishing_members(cluster_map))
+        failed = self._fenced - self._fails_at_s.keys()
+        self._hub.set_live_hosts(hosts - failed - {self._runner.host.host_id})
 
     @contextmanager
     def _managing_probes(self, stream: PeerStream, host_id: HostId) -> Iterator[None]:
@@ -233,8 +263,12 @@ class PubSubBridge:
         if (reconnected := self._reconnect_events.get(host_id)) is not None:
             reconnected.set()
         self._probe(host_id)
-        with self._managing_probes(stream, host_id):
-            await self._serve_connection(stream)
+        with self._managing_probes(stream, host_id), trio.CancelScope() as scope:
+            self._incoming[scope] = host_id
+            try:
+                await self._serve_connection(stream)
+            finally:
+                del self._incoming[scope]
         self._probe(host_id, requests_probe=True)
 
     async def _serve_connection(self, stream: PeerStream) -> None:

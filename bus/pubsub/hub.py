@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import attrs
 import trio
 
-from pycluster.cluster.map.cluster_map import ClusterMap, HostId
+from pycluster.cluster.map.cluster_map import ClusterMap, HostId, MemberRecord
 from pycluster.cluster.messages.local import MessageError, encode
 from pycluster.cluster.messages.pubsub import (
     FromBus,
@@ -35,7 +35,12 @@ from pycluster.runtime.frames import BURST_BYTES, FrameError
 log = logging.getLogger(__name__)
 
 RECONNECT_GRACE_MS = 2_000
-"""Live nodes and hosts are expected to connect to a newly started bus within this time."""
+"""Live nodes are expected to connect to a newly started bus within this time."""
+
+
+def publishing_members(cluster_map: ClusterMap) -> list[MemberRecord]:
+    """Return the nodes that exchange messages. Those that serve plain ports keep pub/sub local."""
+    return [each for each in cluster_map.members if not cluster_map.shards_by_id[each.shard_id].plain_port]
 
 
 @attrs.define(eq=False)
@@ -64,15 +69,17 @@ class PubSubHub:
     Args:
         members: This host's nodes. A subscription is fully propagated once all live nodes have acknowledged
             it.
-        hosts: The other hosts that have nodes. They must acknowledge subscriptions too.
     """
 
-    def __init__(self, members: Iterable[NodeId], hosts: Iterable[HostId] = ()) -> None:
+    def __init__(self, members: Iterable[NodeId]) -> None:
         self._interest = SubscriptionTable()
-        self._checks = SubscriptionBarriers(members, hosts)
+        self._checks = SubscriptionBarriers(members)
         self._connections: dict[NodeId | HostId, _Connection] = {}
         self._remote_nodes: dict[HostId, set[NodeId]] = {}
         """The known nodes of each remote host."""
+        self._live_hosts: frozenset[HostId] = frozenset()
+        self._stopped_hosts: set[HostId] = set()
+        """The hosts that have reported the exit of their last node."""
         self._has_garbage = trio.Event()
         self.gap_count = 0
         """How often a lost link to another host was restored."""
@@ -118,6 +125,8 @@ class PubSubHub:
             case PeerListingBegin(node_id=node_id):
                 if node_id not in nodes:
                     nodes.add(node_id)
+                    self._stopped_hosts.discard(host_id)
+                    self._update_expected_hosts()
                     self._interest.handle_connected(node_id, shard, PeerKind.REMOTE_NODE)
                 self._interest.handle_listing_begin(node_id, SubscriptionsBegin(link=link))
             case message if message.node_id not in nodes:
@@ -133,6 +142,9 @@ class PubSubHub:
             case PeerDisconnected(node_id=node_id):
                 nodes.remove(node_id)
                 self._interest.handle_disconnected(node_id)
+                if not nodes:
+                    self._stopped_hosts.add(host_id)
+                    self._update_expected_hosts()
         self._has_garbage.set()
         self._wake(self._connections)
 
@@ -143,6 +155,12 @@ class PubSubHub:
             self._interest.handle_disconnected(node_id)
         self._has_garbage.set()
         self._wake(self._connections)
+
+    def set_live_hosts(self, hosts: frozenset[HostId]) -> None:
+        """Set the other hosts whose nodes may publish. Subscriptions wait for those that are running."""
+        self._live_hosts = hosts
+        self._stopped_hosts &= hosts
+        self._update_expected_hosts()
 
     def follow_shards(self, cluster_map: ClusterMap) -> None:
         """Update the shards of the nodes, which can move without reconnecting."""
@@ -240,6 +258,9 @@ class PubSubHub:
         self._checks.handle_disconnected(node_id)
         self._has_garbage.set()
         self._wake(self._connections)
+
+    def _update_expected_hosts(self) -> None:
+        self._wake(self._checks.set_expected_hosts(self._live_hosts - self._stopped_hosts))
 
     def _wake(self, node_ids: Iterable[NodeId]) -> None:
         for node_id in node_ids:

@@ -2,9 +2,10 @@
 
 A node confirms a subscription to its client only once all other nodes know about the subscription, so the
 node sends a barrier to the bus. The bus forwards the barrier to each other node, behind the messages already
-queued for that node, and acknowledges the barrier when all those nodes have replied or disconnected. Other
-hosts, and nodes that predate the bus, receive the barrier once they connect. Another host is treated like a
-node: it forwards the barrier to its own nodes, but never to a third host.
+queued for that node, and acknowledges the barrier when all those nodes have replied or disconnected. Nodes
+that predate the bus receive the barrier once they connect. Another host is treated like a node, and forwards
+the barrier to its own nodes, but never to a third host. Its nodes can publish while it is disconnected, so
+barriers wait for it for as long as it is expected.
 """
 
 from collections import deque
@@ -52,12 +53,11 @@ class SubscriptionBarriers:
 
     Args:
         expected: Nodes that may already be running and are expected to connect soon.
-        expected_hosts: Other hosts that are expected to connect soon.
     """
 
-    def __init__(self, expected: Iterable[NodeId] = (), expected_hosts: Iterable[HostId] = ()) -> None:
+    def __init__(self, expected: Iterable[NodeId] = ()) -> None:
         self._expected = set(expected)
-        self._expected_hosts = set(expected_hosts)
+        self._expected_hosts: frozenset[HostId] = frozenset()
         self._nodes: dict[NodeId, _Peer] = {}
         self._barriers: deque[_Barrier] = deque(maxlen=PENDING_BARRIERS_MAX)
         self._last_barrier_seq = 0
@@ -67,15 +67,16 @@ class SubscriptionBarriers:
         peer.
         """
         self._expected.discard(node_id)
-        self._expected_hosts.discard(node_id)
         is_awaited = any(node_id in barrier.missing for barrier in self._barriers)
         self._nodes[node_id] = _Peer(is_host, barrier_seq=self._last_barrier_seq if is_awaited else None)
         self._ack_completed_barriers()
 
     def handle_disconnected(self, node_id: NodeId) -> frozenset[NodeId]:
-        """Remove a disconnected peer: drop its barriers and stop waiting for its acknowledgements."""
+        """Remove a disconnected peer: drop its barriers, and stop waiting unless it is an expected host."""
         self._nodes.pop(node_id, None)
         self.drop_barriers(node_id)
+        if node_id in self._expected_hosts:
+            return frozenset()
         return self._mark_peer_acked(node_id, self._last_barrier_seq)
 
     def drop_barriers(self, node_id: NodeId) -> None:
@@ -86,13 +87,16 @@ class SubscriptionBarriers:
             (barrier for barrier in self._barriers if barrier.node_id != node_id), PENDING_BARRIERS_MAX
         )
 
+    def set_expected_hosts(self, hosts: frozenset[HostId]) -> frozenset[NodeId]:
+        """Set the other hosts for which barriers wait even while they are disconnected."""
+        absent = self._expected_hosts - hosts - self._nodes.keys()
+        self._expected_hosts = hosts
+        return self._stop_waiting_for(absent)
+
     def stop_waiting_for_peers(self) -> frozenset[NodeId]:
-        """Stop waiting for expected peers that have not connected yet."""
-        absent = self._expected | self._expected_hosts
-        self._expected, self._expected_hosts = set(), set()
-        return frozenset().union(
-            *(self._mark_peer_acked(node_id, self._last_barrier_seq) for node_id in absent)
-        )
+        """Stop waiting for expected nodes that have not connected yet."""
+        absent, self._expected = self._expected, set()
+        return self._stop_waiting_for(absent)
 
     def handle_barrier(self, node_id: NodeId, number: int) -> frozenset[NodeId]:
         """Start a barrier for all subscriptions that a node has announced so far."""
@@ -129,6 +133,9 @@ class SubscriptionBarriers:
         node = self._nodes.get(node_id, _Peer())
         ack_number, node.ack_number = node.ack_number, None
         return ack_number
+
+    def _stop_waiting_for(self, peers: Iterable[NodeId]) -> frozenset[NodeId]:
+        return frozenset().union(*(self._mark_peer_acked(peer, self._last_barrier_seq) for peer in peers))
 
     def _mark_peer_acked(self, node_id: NodeId, barrier_seq: int) -> frozenset[NodeId]:
         for barrier in self._barriers:

@@ -96,6 +96,30 @@ def test_failure_on_the_publishers_host_disconnects_subscribers(hosts: tuple[Hos
             _next(subscriber)
 
 
+@pytest.mark.extended
+def test_subscription_made_during_a_fault_is_closed_once_when_the_host_fails(hosts: tuple[Host, ...]) -> None:
+    first, second, _ = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--cluster-node-timeout", "6000")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    with first.connect(PORT, retry=NO_RETRY).pubsub() as early:
+        _subscribe(early.subscribe)
+        second.machine.kill_all()
+        with pytest.raises(redis.ConnectionError):
+            _next(early)
+    # The first host cannot tell whether the second host's node is still publishing.
+    with first.connect(PORT, retry=NO_RETRY).pubsub() as during:
+        during.subscribe("during")
+        assert _next(during)["type"] == "subscribe"
+        with pytest.raises(redis.ConnectionError):
+            _next(during)
+    with first.connect(PORT, retry=NO_RETRY).pubsub() as later:
+        _subscribe(later.subscribe)
+        assert later.get_message(timeout=4) is None
+        first.connect(PORT).publish("news", "after")
+        assert _next(later)["data"] == "after"
+
+
 def _subscribe(subscribe: Any) -> None:
     """Subscribe and wait for the confirmation, after which all nodes know of the subscription."""
     subscribe("news")

@@ -97,7 +97,8 @@ def test_barrier_from_a_host_is_not_forwarded_to_other_hosts() -> None:
 
 
 def test_new_bus_waits_for_expected_hosts_to_connect() -> None:
-    barriers = SubscriptionBarriers(expected_hosts=(B, C))
+    barriers = SubscriptionBarriers()
+    barriers.set_expected_hosts(frozenset({B, C}))
     barriers.handle_connected(A)
     assert barriers.handle_barrier(A, 7) == frozenset()
     barriers.handle_connected(B, is_host=True)
@@ -109,8 +110,23 @@ def test_new_bus_waits_for_expected_hosts_to_connect() -> None:
     assert local_seq is not None
     assert barriers.handle_ack(A, local_seq) == {B}
     assert barriers.handle_ack(B, seq) == frozenset()
-    assert barriers.stop_waiting_for_peers() == {A}
+    assert barriers.stop_waiting_for_peers() == frozenset()
+    assert barriers.set_expected_hosts(frozenset({B})) == {A}
     assert barriers.take_ack(A) == 7
+
+
+def test_barrier_waits_for_a_disconnected_host_until_it_returns() -> None:
+    barriers = connected(A)
+    barriers.set_expected_hosts(frozenset({B}))
+    barriers.handle_connected(B, is_host=True)
+    barriers.handle_barrier(A, 1)
+    assert barriers.handle_disconnected(B) == frozenset()
+    assert barriers.handle_barrier(A, 2) == frozenset()
+    barriers.handle_connected(B, is_host=True)
+    seq = barriers.take_barrier(B)
+    assert seq is not None
+    assert barriers.handle_ack(B, seq) == {A}
+    assert barriers.take_ack(A) == 2
 
 
 def test_barrier_from_an_unconnected_host_is_acked_on_connect() -> None:

@@ -12,6 +12,7 @@ import trio.testing
 
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.pubsub.hosts import (
+    FAILURE_DELAY_S,
     RECONNECT_DELAY_MIN_S,
     PublishedMessages,
     PubSubBridge,
@@ -20,7 +21,12 @@ from pycluster.bus.pubsub.hosts import (
 from pycluster.bus.pubsub.hub import PubSubHub
 from pycluster.bus.pubsub.relay import RELAY_SOCKET_NAME, PubSubRelay
 from pycluster.cluster.messages.local import decode, encode
-from pycluster.cluster.messages.pubsub import PeerDisconnected, PeerListingBegin
+from pycluster.cluster.messages.pubsub import (
+    PeerDisconnected,
+    PeerListingBegin,
+    SubscriptionBarrier,
+    SubscriptionBarrierAck,
+)
 from pycluster.cluster.pubsub.frames import GAP_NOTICE
 
 LOCAL_HOST, REMOTE_HOST = "a" * 40, "b" * 40
@@ -41,6 +47,7 @@ class FakeRunner:
         self.host.cluster_map = SimpleNamespace(
             members=tuple(members.values()),
             members_by_id=members,
+            shards_by_id={"shard": SimpleNamespace(plain_port=None)},
             fenced_hosts=frozenset([REMOTE_HOST] if is_fenced else []),
         )
         self._changed.set()
@@ -176,6 +183,50 @@ async def test_lost_connection_is_a_gap_unless_its_host_was_idle(
     await incoming.inject(PublishedMessages(node_ids=(NEW_NODE,), data=b"message", is_idle=is_idle))
     await incoming.disconnect()
     assert delivered == ([b"message"] if is_idle else [b"message", GAP_NOTICE])
+
+
+@pytest.mark.parametrize("end", ["fence", "fence of a hung bus", "removal", "stop"])
+async def test_subscriptions_wait_for_an_unreachable_host_until_it_cannot_publish(
+    tmp_path: Path, nursery: trio.Nursery, autojump_clock: trio.testing.MockClock, end: str
+) -> None:
+    local_id = "e" * 40
+    node: Any = FakePeerStream()
+    incoming: Any = FakePeerStream()
+    runner: Any = FakeRunner(OLD_NODE)
+    hub, welcomed = PubSubHub(()), trio.Event()
+
+    async def call(host_id: str) -> Any:
+        await trio.sleep_forever()
+
+    async def ignore(data: bytes) -> None:
+        """Discard the other nodes' subscriptions."""
+
+    node.send_encoded = ignore
+    bridge = PubSubBridge(hub, runner, tmp_path, call, random.Random(1))
+    welcomed.set()
+    nursery.start_soon(bridge.run)
+    nursery.start_soon(hub.serve, node, local_id, "shard", welcomed)
+    if end == "fence of a hung bus":
+        nursery.start_soon(bridge.serve, incoming)
+    await trio.sleep(60)
+    hub.handle(local_id, SubscriptionBarrier(number=1))
+    await trio.sleep(60)
+    assert not node.sent
+    if end == "removal":
+        runner.set_nodes()
+    elif end == "stop":
+        for message in (PeerListingBegin(node_id=OLD_NODE, link="a"), PeerDisconnected(node_id=OLD_NODE)):
+            hub.handle_host_message(REMOTE_HOST, message, "shard", RELAY_SOCKET_NAME)
+    else:
+        runner.set_nodes(OLD_NODE, is_fenced=True)
+        await trio.sleep(FAILURE_DELAY_S - 0.01)
+        assert not node.sent
+    await trio.sleep(0.02)
+    # A later subscription does not wait, so it is not disconnected again.
+    hub.handle(local_id, SubscriptionBarrier(number=2))
+    await trio.sleep(0.01)
+    assert node.sent == [SubscriptionBarrierAck(number=1), SubscriptionBarrierAck(number=2)]
+    nursery.cancel_scope.cancel()
 
 
 async def test_restored_link_is_logged_and_counted_once(
