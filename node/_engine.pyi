@@ -400,6 +400,9 @@ class Engine:
         long for their subscriptions, but at least 2 s and at most 10 s.
         """
 
+    def drop_promotion_record(self) -> None:
+        """Forget the subscriptions that a switchover would have moved to this replica."""
+
     def set_switchover_candidate(self, is_candidate: bool) -> None:
         """Set whether this replica is a candidate in a switchover. If the proxies' channels would move to it,
         the other nodes pause their publishers.

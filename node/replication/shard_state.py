@@ -351,6 +351,9 @@ class ShardState:
                     continue
                 if directive.until_offset:
                     await self._pause_publishers(directive.fence_version)
+                elif self._has_synced:
+                    # This is a failover. The primary may have published since an abandoned switchover.
+                    self._engine.drop_promotion_record()
                 # The cluster map may have changed in the meantime.
                 if directive.fence_version >= self._entry_version:
                     self._fence_version = directive.fence_version

@@ -111,6 +111,27 @@ def test_switchover_with_a_slow_commit_loses_no_message(
         cluster.wait_for_replica(replica)
 
 
+@pytest.mark.parametrize("crashes", [True, pytest.param(False, marks=pytest.mark.extended)])
+def test_abandoned_switchover_keeps_subscribers_but_does_not_hide_a_crash(crashes: bool) -> None:
+    with proxied_cluster(nodes=2, replicas=1, settings={"replica-read-only": "no"}) as cluster:
+        primary = cluster.primary_of("b")
+        replica = cluster.wait_for_replica(primary)
+        with Wire(cluster.port) as subscriber, connect(cluster.port) as client, Wire(replica.port) as admin:
+            call(subscriber, "SUBSCRIBE news")
+            client.set("b", 1)
+            # A replica that lacks a key refuses its promotion after the primary has paused.
+            wait_until(lambda: call(admin, "DBSIZE") == b":1\r\n", "the key on the replica")
+            call(admin, "FLUSHDB")
+            assert b"differs from the primary's" in call(admin, "CLUSTER FAILOVER")
+            assert client.publish("news", "resumed") == 1
+            assert subscriber.frames(1)[0].items[-1].text == b"resumed"
+            wait_until(lambda: call(admin, "DBSIZE") == b":1\r\n", "the full sync")
+            (cluster.kill if crashes else cluster.switch_over)(primary)
+            client.publish("news", "later")
+            frame = subscriber.frames(1)[0]
+            assert frame == CLOSED if crashes else frame.items[-1].text == b"later"
+
+
 @pytest.mark.extended
 def test_rolling_restart_loses_no_message(cluster: ProxiedCluster, ports: dict[str, int]) -> None:
     with running_workloads(workloads_at(redis=ports["redis"], cache=ports["cache"])):

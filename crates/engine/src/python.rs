@@ -341,6 +341,10 @@ impl Engine {
         self.core().set_switchover_candidate(is_candidate);
     }
 
+    fn drop_promotion_record(&mut self) {
+        self.core().drop_promotion_record();
+    }
+
     fn set_remote_route_delay(&mut self, delay_ms: u64) {
         self.core().set_remote_route_delay(delay_ms);
     }

@@ -35,7 +35,9 @@ pub use registry::{Entry, Registry};
 pub use renamed::RenamedCommands;
 pub use resolve::is_http_request;
 pub use spec::{CommandSpec, Group};
-pub use subscriptions::{SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error};
+pub use subscriptions::{
+    SubscriptionKind, WITHDRAWAL_NOTICE, is_allowed_while_subscribed, subscribed_mode_error,
+};
 pub use timeout::Timeout;
 pub use unsupported::{is_category_unsupported, unsupported_feature};
 

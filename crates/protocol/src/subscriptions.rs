@@ -2,6 +2,10 @@
 
 use super::{CommandError, CommandSpec};
 
+/// Revokes a [`DEPARTURE_NOTICE`](crate::proxy_link::DEPARTURE_NOTICE) after an abandoned step. A proxy of release
+/// 0.9.0 takes it for a rejection, and disconnects the subscriber.
+pub const WITHDRAWAL_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions stay\r\n";
+
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscriptionKind {

@@ -71,6 +71,9 @@ class FakeEngine(EngineStandIn):
     def set_switchover_candidate(self, is_candidate: bool) -> None:
         pass
 
+    def drop_promotion_record(self) -> None:
+        pass
+
     @property
     def is_pausing_publishers(self) -> bool:
         return False

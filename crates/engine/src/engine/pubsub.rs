@@ -108,6 +108,12 @@ impl Engine {
         self.reactor.waker().wake();
     }
 
+    /// Drops the record of the subscriptions that a switchover would have moved to this replica.
+    pub fn drop_promotion_record(&mut self) {
+        self.core.server.drop_promotion_record();
+        self.reactor.waker().wake();
+    }
+
     /// Sets how late the proxies of other hosts may receive new routes, although their host has not failed.
     pub fn set_remote_route_delay(&mut self, delay_ms: u64) {
         self.core.server.set_remote_route_delay(delay_ms);

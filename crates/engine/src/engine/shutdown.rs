@@ -55,6 +55,7 @@ impl Engine {
             &mut self.core.server.clients,
             &mut self.core.keyspace,
         );
+        self.core.server.withdraw_departure();
         self.reactor.waker().wake();
         Ok(())
     }

@@ -8,7 +8,7 @@ use pycluster_protocol::proxy_link::{
     ALLOWED_NOTICE, DEPARTURE_NOTICE, DISK_READ_REPLY, GAP_NOTICE, LARGE_REPLY, PUBLISHED_NOTICE,
     SHARED_BYTES_MAX, SKIPPED_REPLY, USER_CHANGED_NOTICE, is_transient,
 };
-use pycluster_protocol::{CommandError, error_code};
+use pycluster_protocol::{CommandError, WITHDRAWAL_NOTICE, error_code};
 use pycluster_resp::HALT_BYTE;
 use pycluster_resp::frames::{elements, error_text, string};
 use pycluster_system::sockets::MAX_CLIENTS_ERROR;
@@ -346,6 +346,7 @@ fn handle_notice(link: &mut Link, frame: &[u8]) -> bool {
         Some(name) => link.allowed_commands.push(name.to_vec()),
         None if frame == USER_CHANGED_NOTICE => link.allowed_commands.clear(),
         None if frame == DEPARTURE_NOTICE => link.is_departing = true,
+        None if frame == WITHDRAWAL_NOTICE => link.is_departing = false,
         None => return false,
     }
     true

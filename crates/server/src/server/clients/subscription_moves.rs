@@ -14,7 +14,7 @@ use std::fmt::Write;
 
 use pycluster_config::EventClass;
 use pycluster_protocol::proxy_link::{DEPARTURE_NOTICE, receives_events};
-use pycluster_protocol::{Flags, SubscriptionKind};
+use pycluster_protocol::{Flags, SubscriptionKind, WITHDRAWAL_NOTICE};
 use pycluster_resp::slot::{SlotIndex, SlotSet, key_slot};
 use pycluster_store::keyspace::Keyspace;
 use pycluster_store::rdb::SUBSCRIPTIONS_AUX_FIELD;
@@ -41,6 +41,8 @@ const CANDIDATE_TTL_US: u64 = 15_000_000;
 /// The maximum duration of a move. If a node resumed publishing during a move, the gap would be undetectable.
 const MOVE_US_MAX: u64 = RECORD_TTL_US + CANDIDATE_TTL_US + WAIT_US_MAX;
 const CLOSING: SessionFlags = SessionFlags::KILLED.union(SessionFlags::CLOSE_AFTER_REPLY);
+const DEPARTURES: WritePause =
+    WritePause::SWITCHOVER.union(WritePause::SHUTDOWN).union(WritePause::FINAL_SAVE);
 const HOLDS: WritePause = WritePause::MESSAGES.union(WritePause::EVENTS);
 
 impl Server {
@@ -64,6 +66,27 @@ impl Server {
             if has_subscriber && !flags.intersects(CLOSING) {
                 flags.insert(SessionFlags::DEPARTING);
                 client.reply.raw(DEPARTURE_NOTICE);
+                keys.push(client.key);
+            }
+        }
+        keys.into_iter().for_each(|key| self.clients.schedule_processing(key));
+    }
+
+    /// Withdraws the record and the departure notices once an abandoned step lets this primary publish again.
+    /// Otherwise its crash would pass for that step.
+    pub fn withdraw_departure(&mut self) {
+        if self.replication.is_replica() || self.waiting.pauses.writes.intersects(DEPARTURES) {
+            return;
+        }
+        if std::mem::take(&mut self.pubsub.moves.departing_until_us) > 0 {
+            self.send_to_replicas(&[b"ECHO", record_header(None).as_bytes()]);
+        }
+        let mut keys = Vec::new();
+        for client in self.clients.others_mut() {
+            let flags = &mut client.session.flags;
+            if flags.contains(SessionFlags::DEPARTING) && !flags.intersects(CLOSING) {
+                flags.remove(SessionFlags::DEPARTING);
+                client.reply.raw(WITHDRAWAL_NOTICE);
                 keys.push(client.key);
             }
         }
@@ -147,9 +170,9 @@ impl Server {
         }
     }
 
-    /// Drops the record of a switchover that promoted another replica, so that a later switchover cannot rely
+    /// Drops the record of a switchover that has not promoted this replica, so that a later promotion cannot rely
     /// on it.
-    pub(crate) fn drop_promotion_record(&mut self) {
+    pub fn drop_promotion_record(&mut self) {
         self.pubsub.moves.incoming.retain(|each| each.cause != Cause::Promotion);
         self.update_marker();
     }
@@ -249,7 +272,7 @@ impl Server {
             // over.
             let is_exported =
                 |slot| self.ownership.export.as_ref().is_some_and(|export| export.includes(slot));
-            return pauses.intersects(WritePause::SWITCHOVER | WritePause::SHUTDOWN | WritePause::FINAL_SAVE)
+            return pauses.intersects(DEPARTURES)
                 || (pauses.contains(WritePause::SLOT_MIGRATION) && slot.is_some_and(is_exported));
         }
         pauses.contains(WritePause::MESSAGES)
