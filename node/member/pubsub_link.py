@@ -4,6 +4,7 @@ Published messages go directly from engine to engine, over the links in
 :mod:`pycluster.node.member.peer_links`.
 """
 
+import math
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
@@ -29,6 +30,8 @@ from pycluster.node._engine import Engine
 
 BATCHES_PER_ACK_REQUEST = 16
 """Request an acknowledgement from the bus after this many batches, even if more follow."""
+COALESCE_S_MAX = 0.01
+"""How long changes wait for the previous barrier's acknowledgement, so that they share the next barrier."""
 
 
 class Links(Protocol):
@@ -78,25 +81,32 @@ class PubSubLink:
         self._pending_check: int | None = None
         """The number of the bus's latest `SubscriptionBarrier`, if it is still unacknowledged."""
         self._wakeup = trio.Event()
+        self._has_changes = False
+        """Whether the engine has requested an announcement. It delays those of subscriber counts."""
+        self._held_until_s: float | None = None
+        """Until this time, changes wait for the acknowledgement of this node's latest barrier."""
         # Until its first acknowledgement, the engine would confirm subscriptions without waiting for peers.
         engine.confirm_subscriptions(0)
 
     def handle_engine_changes(self) -> None:
         """Handle new subscriptions or closed links in the engine, and wake the sender."""
         self._links.handle_closed_links()
+        self._has_changes = True
         self._wakeup.set()
 
     async def send(self, send: Callable[[object], Awaitable[None]]) -> None:
         """Send all subscriptions to a newly connected bus, then stream changes until cancelled."""
         self._engine.announce_subscriptions()
+        self._has_changes = True
         try:
             while True:
                 self._wakeup = trio.Event()
                 if not await self._send_pending(send):
-                    await self._wakeup.wait()
+                    with trio.move_on_at(math.inf if self._held_until_s is None else self._held_until_s):
+                        await self._wakeup.wait()
         finally:
             # Reset on exit rather than on entry: the next bus may send a check before this method runs again.
-            self._pending_check = None
+            self._pending_check = self._held_until_s = None
             self._engine.bus_lost()
             self._links.handle_bus_lost()
 
@@ -107,7 +117,12 @@ class PubSubLink:
         pending_check, self._pending_check = self._pending_check, None
         if pending_check is not None:
             await send(SubscriptionBarrierAck(number=pending_check))
-        check = 0
+        if self._held_until_s is not None and trio.current_time() < self._held_until_s:
+            return pending_check is not None
+        self._held_until_s = None
+        if not self._has_changes:
+            return pending_check is not None
+        check, self._has_changes = 0, False
         for _ in range(BATCHES_PER_ACK_REQUEST):
             batch = self._engine.take_subscriptions()
             if batch is None:
@@ -124,9 +139,11 @@ class PubSubLink:
                 await send(SubscriptionsComplete())
             if completes or any(added for _, added, _ in changes):
                 check = number
+        self._has_changes |= batch is not None
         if check:
+            self._held_until_s = trio.current_time() + COALESCE_S_MAX
             await send(SubscriptionBarrier(number=check))
-        return pending_check is not None or check > 0 or batch is not None
+        return pending_check is not None or check > 0 or self._has_changes
 
     def handle(self, message: FromBus) -> None:
         """Pass a message from the bus to the engine."""
@@ -152,3 +169,5 @@ class PubSubLink:
                 self._wakeup.set()
             case SubscriptionBarrierAck(number=number):
                 self._engine.confirm_subscriptions(number)
+                self._held_until_s = None
+                self._wakeup.set()

@@ -1,5 +1,6 @@
 """Subscribers at a proxy port receive the same messages as from a standalone Valkey."""
 
+import select
 import time
 import uuid
 from collections.abc import Iterator
@@ -136,6 +137,45 @@ def test_any_script_waits_for_an_unconfirmed_subscription(cluster: ProxiedCluste
             assert time.monotonic() - start_s > 0.9
 
 
+@pytest.mark.parametrize("resp", [2, 3])
+def test_pipelined_subscriptions_match_valkey(pair: Pair, resp: int) -> None:
+    lines = [f"{prefix}SUBSCRIBE room{number}" for number in range(200) for prefix in ("", "P")]
+    lines += [
+        "SUBSCRIBE",
+        "SUBSCRIBE room0",
+        "GET k",
+        "SSUBSCRIBE a",
+        "SSUBSCRIBE b",
+        "UNSUBSCRIBE room1",
+        "PING",
+    ]
+    replies = []
+    for server in (pair.subject, pair.oracle):
+        with server.connect() as wire:
+            wire.call(b"HELLO", b"%d" % resp)
+            wire.send_raw(b"".join(map(encode, commands(*lines))))
+            replies.append([frame.raw for frame in wire.frames(len(lines))])
+    assert replies[0] == replies[1]
+
+
+def test_only_new_names_wait_for_other_nodes_and_pipelined_ones_wait_together(
+    cluster: ProxiedCluster,
+) -> None:
+    wait_for_no_subscriptions(cluster)
+    home, other = sorted(cluster.primaries(), key=lambda node: node.slots)[:2]
+    with Wire(cluster.port) as first, Wire(cluster.port) as joining, connect(home.port) as node:
+        first.call(b"SUBSCRIBE", b"known")
+        with suspended(other.pid):
+            first.send_raw(b"".join(encode([b"SUBSCRIBE", b"new%d" % number]) for number in range(100)))
+            wait_until(lambda: len(node.pubsub_channels()) == 101, "all subscriptions on the home shard")
+            joining.call(b"SUBSCRIBE", b"known")
+            assert not select.select([first.fileno()], [], [], 0)[0]
+        assert len(first.frames(100)) == 100
+        with connect(other.port) as publisher:
+            publisher.publish("new99", "hello")
+        assert first.frames(1)[0].items[-1].text == b"hello"
+
+
 def test_channel_name_that_cannot_reach_the_other_nodes_is_refused(cluster: ProxiedCluster) -> None:
     with Wire(cluster.port) as wire:
         reply = wire.call(b"SUBSCRIBE", b"short", b"x" * ((12 << 20) + 1))
@@ -185,7 +225,7 @@ def test_script_and_transaction_count_all_receivers_on_any_shard(
             for count in range(1, 8):
                 owner = temporary if count > 2 else subscribers
                 owner.enter_context(Wire(cluster.port)).exchange(commands(subscription))
-                wait_for_count(1 + count)
+                assert counts() == {1 + count}
         wait_for_count(3)
 
 

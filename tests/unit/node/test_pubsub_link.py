@@ -5,6 +5,7 @@ engine.
 from collections.abc import Sequence
 
 import trio
+import trio.testing
 from support.waiting import WAIT_TIMEOUT_S
 from unit.node.fake_engine import EngineStandIn
 
@@ -113,6 +114,26 @@ async def test_bus_receives_a_full_listing_and_then_incremental_changes(nursery:
         link.handle(SubscriptionBarrier(number=7))
         assert await sent.receive() == SubscriptionBarrierAck(number=7)
     assert links.calls == [("closed",)] * 2
+    nursery.cancel_scope.cancel()
+
+
+async def test_changes_wait_for_the_previous_barrier_but_acknowledgements_do_not(
+    nursery: trio.Nursery, mock_clock: trio.testing.MockClock
+) -> None:
+    engine = RecordingEngine()
+    link = PubSubLink(engine, RecordingLinks())
+    outgoing, sent = trio.open_memory_channel[object](100)
+    nursery.start_soon(link.send, outgoing.send)
+    while await sent.receive() != SubscriptionBarrier(number=1):
+        pass
+    engine.batches = [(False, [("channel", [b"new"], [])], False, 2)]
+    link.handle_engine_changes()
+    link.handle(SubscriptionBarrier(number=7))
+    await trio.testing.wait_all_tasks_blocked()
+    assert (sent.receive_nowait(), len(engine.batches)) == (SubscriptionBarrierAck(number=7), 1)
+    link.handle(SubscriptionBarrierAck(number=1))
+    await trio.testing.wait_all_tasks_blocked()
+    assert [sent.receive_nowait() for _ in range(2)][1] == SubscriptionBarrier(number=2)
     nursery.cancel_scope.cancel()
 
 

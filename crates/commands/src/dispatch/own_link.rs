@@ -188,8 +188,9 @@ fn dedicate(core: &mut Core, session: &mut Session, reply: &mut Reply, args: Arg
     reply.integer(session.id as i64);
 }
 
-/// Begins or ends the check that restored subscriptions have missed no message.
-fn continue_subscriptions(core: &Core, session: &mut Session, reply: &mut Reply, phase: &[u8]) {
+/// Begins or ends the check that restored subscriptions have missed no message. The end also waits until the other
+/// nodes have counted this node's subscribers.
+fn continue_subscriptions(core: &mut Core, session: &mut Session, reply: &mut Reply, phase: &[u8]) {
     if core.server.persistence.loading.is_active() && !core.server.imports_for(session) {
         // The snapshot that is being loaded may list these subscriptions, so the check must wait.
         return halt(session, reply, &CommandError::from_static("TRYAGAIN the node is loading its data"));
@@ -203,6 +204,9 @@ fn continue_subscriptions(core: &Core, session: &mut Session, reply: &mut Reply,
     }
     session.flags.set(SessionFlags::CONTINUING, phase != CONTINUE_END);
     session.flags.set(SessionFlags::BECOMES_HOME, phase == CONTINUE_BEGIN_HOME);
+    if phase == CONTINUE_END {
+        core.server.defer_subscribe_reply(session, reply.queue.len());
+    }
     reply.ok();
 }
 

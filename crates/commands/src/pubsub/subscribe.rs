@@ -46,12 +46,13 @@ fn subscribe_to(call: &mut Call<'_>, topic: SubscriptionKind) -> CommandResult {
             "ERR a node in a cluster can have at most {NAMES_MAX} subscribed channels and patterns; use a pattern"
         )));
     }
-    let from_bytes = call.reply.queue.len();
+    let (from_bytes, mut sequence) = (call.reply.queue.len(), 0);
     for name in call.args.iter_from(1) {
         call.server.pubsub.subscribe(call.session, topic, name);
+        sequence = sequence.max(call.server.pubsub.announcements.sequence_of(topic, name));
         send_confirmation(call, topic.confirmation_types().0, topic, Some(name));
     }
-    call.server.defer_subscribe_reply(call.session, from_bytes);
+    call.server.defer_until_announced(call.session, from_bytes, sequence);
     Ok(())
 }
 

@@ -79,6 +79,8 @@ pub(crate) struct Backend {
     pub(crate) write_links_until_us: u64,
     /// The clients that delay the rounds, and those that wait for a round, since this iteration.
     pub subscribers: Vec<Key>,
+    /// The clients that have subscribed since the last round, with the time. Other shards may not count them yet.
+    pub(crate) uncounted: VecDeque<(Key, u64)>,
     pub(crate) round_waiters: Vec<RoundWaiter>,
     /// Whether a consumer may have disconnected before the latest read from a client.
     pub(crate) has_disconnected_consumer: OnceCell<bool>,
@@ -116,6 +118,7 @@ impl Backend {
             slow_nodes: Vec::new(),
             write_links_until_us: 0,
             subscribers: Vec::new(),
+            uncounted: VecDeque::new(),
             round_waiters: Vec::new(),
             has_disconnected_consumer: OnceCell::new(),
             unlinked: Vec::new(),

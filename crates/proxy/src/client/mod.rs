@@ -345,7 +345,10 @@ impl Client {
         // The front ends need the client while the arguments refer to its input and parser.
         let (mut input, mut parser) =
             (std::mem::take(&mut self.connection.input), std::mem::take(&mut self.parser));
-        while !self.is_closing && self.batch.accepts_requests() && !self.is_output_blocked() {
+        while !self.is_closing
+            && (self.batch.accepts_requests() || self.can_pipeline_subscription(&input[self.input_start..]))
+            && !self.is_output_blocked()
+        {
             if self.is_leaving() && parser.can_reassemble() {
                 break;
             }

@@ -8,21 +8,29 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use indexmap::IndexSet;
-use pycluster_protocol::proxy_link::{is_event_channel, receives_events};
+use pycluster_protocol::proxy_link::{
+    CONTINUE_COMMAND, CONTINUE_END, SHARED_BYTES_MAX, is_event_channel, receives_events,
+};
 use pycluster_protocol::{
     CommandError, CommandSpec, SubscriptionKind, is_allowed_while_subscribed, subscribed_mode_error,
 };
-use pycluster_resp::Args;
 use pycluster_resp::frames::{elements, error_text, string};
 use pycluster_resp::slot::{SlotIndex, key_slot};
+use pycluster_resp::{Args, Parser, Progress, RequestLimits};
 
 use super::Completion;
 use crate::backend::{Backend, Lane};
-use crate::client::{Batch, Client, Kind, Operation};
+use crate::client::{self, Access, Batch, Client, Kind, Operation};
 use crate::routes::Route;
 
 pub(super) const KINDS: [SubscriptionKind; 3] =
     [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
+
+/// The limits for pipelined subscriptions that are sent together. A larger request waits for the earlier ones.
+const PIPELINED_OPERATIONS_MAX: usize = 256;
+const PIPELINED_REQUEST_BYTES_MAX: usize = 16 << 10;
+/// A node announces its number of subscribers within this time by itself, even at the lowest `hz`.
+const COUNT_DELAY_US_MAX: u64 = 2_000_000;
 
 /// A client's confirmed subscriptions.
 #[derive(Default)]
@@ -75,11 +83,16 @@ pub(super) fn push(
     let is_named = |kind: &SubscriptionKind| <[_; 2]>::from(kind.confirmation_types()).contains(&spec.name);
     let kind = KINDS.into_iter().find(is_named).ok_or_else(|| super::unsupported(spec.name))?;
     let subscribes = spec.name == kind.confirmation_types().0;
-    backend.add_subscriber(client.key);
+    let is_pipelined = awaits_confirmation(client);
+    if !is_pipelined {
+        backend.add_subscriber(client.key);
+    }
     // Created now, so that a link that fails before the confirmation is noticed.
     let subscriptions = client.state_mut().subscriptions.get_or_insert_default();
     subscriptions.home_shard_id = subscriptions.home_shard_id.or_else(|| home_shard_id(backend));
-    subscriptions.early = subscribes.then(EarlyMessages::default);
+    if !is_pipelined {
+        subscriptions.early = subscribes.then(EarlyMessages::default);
+    }
     let names = if args.len() > 1 {
         args.skip(1).to_vec()
     } else {
@@ -94,8 +107,61 @@ pub(super) fn push(
     }
     let completion =
         if subscribes { Completion::Subscribed(kind, names) } else { Completion::Unsubscribed(kind, names) };
-    client.batch.barrier_from(first, completion.into());
+    if is_pipelined {
+        client.batch.group_from(first, completion.into());
+    } else {
+        client.batch.barrier_from(first, completion.into());
+    }
     Ok(())
+}
+
+impl Client {
+    /// Makes the rounds wait until every shard counts this client as a receiver. A confirmation waits only until the
+    /// other nodes know the name.
+    pub(crate) fn await_counts(&self, backend: &mut Backend) {
+        let now_us = backend.now_us();
+        for key in self.state.iter().flat_map(|state| &state.links) {
+            if backend.links.get(*key).is_some_and(|link| link.lane == Lane::Subscription)
+                && let Some(link) = backend.link_for_writing(*key)
+            {
+                link.write_unanswered(&[CONTINUE_COMMAND, CONTINUE_END], now_us);
+            }
+        }
+        backend.add_subscriber(self.key);
+    }
+
+    /// Returns whether `input` begins with a subscription that may join the subscriptions in the closed batch. They
+    /// then share one wait for the other nodes.
+    #[cold]
+    pub(crate) fn can_pipeline_subscription(&self, input: &[u8]) -> bool {
+        if !awaits_confirmation(self)
+            || self.access != Access::Granted
+            || self.batch.operations.len() >= PIPELINED_OPERATIONS_MAX
+            || self.batch.position() >= SHARED_BYTES_MAX
+        {
+            return false;
+        }
+        let input = &input[..input.len().min(PIPELINED_REQUEST_BYTES_MAX)];
+        let limits =
+            RequestLimits { bulk_bytes_max: PIPELINED_REQUEST_BYTES_MAX as u64, ..RequestLimits::default() };
+        let mut parser = Parser::default();
+        if !matches!(parser.advance(input, &limits), Ok(Progress::Complete { .. })) {
+            return false;
+        }
+        let args = parser.args(input);
+        args.len() > 1
+            && KINDS
+                .iter()
+                .any(|kind| args.get(0).eq_ignore_ascii_case(kind.confirmation_types().0.as_bytes()))
+    }
+}
+
+/// Returns whether the client's latest request is an unconfirmed subscription.
+fn awaits_confirmation(client: &Client) -> bool {
+    let last = client.batch.groups.back();
+    last.is_some_and(|group| {
+        matches!(group.completion, client::Completion::Redis(Completion::Subscribed(..)))
+    })
 }
 
 /// Returns whether a client is changing its subscriptions, and a round can wait for the change without a deadlock.
@@ -149,11 +215,23 @@ pub(super) fn complete_subscribe(
             });
         }
     }
+    if awaits_confirmation(client) {
+        return;
+    }
     let early = client.subscriptions_mut().and_then(|subscriptions| subscriptions.early.take());
     for (kind, name, frame) in early.unwrap_or_default().messages {
         write_message(client, kind, &name, &frame);
     }
     close_if_unsubscribed(client, backend);
+    if backend.options.is_sharded {
+        let now_us = backend.now_us();
+        while backend
+            .uncounted
+            .pop_front_if(|(_, since_us)| *since_us + COUNT_DELAY_US_MAX < now_us)
+            .is_some()
+        {}
+        backend.uncounted.push_back((client.key, now_us));
+    }
 }
 
 pub(super) fn complete_unsubscribe(

@@ -66,6 +66,12 @@ impl Worker {
 
     #[inline(never)]
     fn complete_rounds(&mut self, polled: u64) {
+        if polled != self.rounds.completed && !self.backend.uncounted.is_empty() {
+            for (key, _) in std::mem::take(&mut self.backend.uncounted) {
+                self.clients.get(key).into_iter().for_each(|client| client.await_counts(&mut self.backend));
+            }
+            self.flush_links();
+        }
         let (rounds, now_us) = (&mut self.rounds, self.backend.now_us());
         let round = std::mem::replace(&mut rounds.polled, polled);
         let begun =

@@ -22,6 +22,8 @@ pub const NAME_BYTES_MAX: usize = 12 << 20;
 pub const NAMES_MAX: usize = 1_000_000;
 /// Maximum number of queued changes. Beyond it, the full list is announced again instead.
 const CHANGES_MAX: usize = 1_000_000;
+/// The interval between announcements of subscriber counts for which no client waits.
+const FLUSH_INTERVAL_US: u64 = 100_000;
 
 const TOPICS: [SubscriptionKind; 3] =
     [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
@@ -64,6 +66,7 @@ pub struct Announcements {
     begins: bool,
     /// Whether there are announcements for which Python has not been woken yet.
     needs_wakeup: bool,
+    next_flush_us: u64,
     /// The sequence number of the latest change, starting from 1.
     last_change: u64,
     /// The sequence number of the latest change that was a subscription.
@@ -87,6 +90,7 @@ impl Announcements {
             list_cursor: None,
             begins: false,
             needs_wakeup: false,
+            next_flush_us: 0,
             last_change: 1,
             last_subscription: 0,
             acknowledged: None,
@@ -96,6 +100,24 @@ impl Announcements {
 
     /// Records that a name gained its first local subscriber or lost its last one.
     pub fn record_change(&mut self, topic: SubscriptionKind, name: &[u8], subscribed: bool) {
+        self.queue_change(topic, name, subscribed);
+        self.flush();
+    }
+
+    /// Wakes Python if any change is queued.
+    pub fn flush(&mut self) {
+        self.needs_wakeup |= !self.changed.is_empty();
+    }
+
+    /// Like [`Self::flush`], but at most once in [`FLUSH_INTERVAL_US`].
+    #[inline]
+    pub(crate) fn flush_if_due(&mut self, now_us: u64) {
+        if !self.changed.is_empty() && now_us >= self.next_flush_us {
+            (self.needs_wakeup, self.next_flush_us) = (true, now_us + FLUSH_INTERVAL_US);
+        }
+    }
+
+    fn queue_change(&mut self, topic: SubscriptionKind, name: &[u8], subscribed: bool) {
         if !self.is_cluster {
             return;
         }
@@ -114,11 +136,11 @@ impl Announcements {
             self.announce_all();
         } else if self.has_bus {
             self.changed.push_back((topic, name.into()));
-            self.needs_wakeup = true;
         }
     }
 
-    /// Records that a name has reached `count` subscribers, or has dropped below that number.
+    /// Records that a name has reached `count` subscribers, or has dropped below that number. The change waits for
+    /// the next flush, so that subscribers share the cost of announcing it.
     pub(super) fn record_count(
         &mut self,
         topic: SubscriptionKind,
@@ -127,7 +149,7 @@ impl Announcements {
         is_reached: bool,
     ) {
         if self.is_cluster {
-            self.record_change(
+            self.queue_change(
                 SubscriptionKind::Channel,
                 &CountMarkers::new(topic, name).marker(count),
                 is_reached,
@@ -209,7 +231,12 @@ impl Announcements {
 
     /// Returns whether a name's announcement follows the change with this sequence number.
     pub(crate) fn is_announced_after(&self, topic: SubscriptionKind, name: &[u8], sequence: u64) -> bool {
-        self.names[topic as usize].get(self.hasher.hash(name), name).is_some_and(|own| *own > sequence)
+        self.sequence_of(topic, name) > sequence
+    }
+
+    /// Returns the sequence number of a name's announcement, or 0 if the name is not announced.
+    pub fn sequence_of(&self, topic: SubscriptionKind, name: &[u8]) -> u64 {
+        self.names[topic as usize].get(self.hasher.hash(name), name).copied().unwrap_or(0)
     }
 
     /// Returns whether `count` more subscriptions can be announced. Each adds a name or a count marker.

@@ -5,18 +5,20 @@
 mod announcements;
 mod count_markers;
 pub(crate) mod moves;
+mod pattern_map;
 
 pub(crate) use announcements::Announcements;
 pub use announcements::{AnnouncementBatch, NAME_BYTES_MAX, NAMES_MAX, TopicChanges};
 pub(crate) use count_markers::CountMarkers;
 pub use moves::MOVE_MARKER;
+pub(crate) use pattern_map::PatternMap;
 
 use std::sync::Arc;
 
 use indexmap::IndexSet;
 use pycluster_protocol::SubscriptionKind;
 use pycluster_protocol::proxy_link::receives_events;
-use pycluster_resp::{Push, Reply, glob};
+use pycluster_resp::{Push, Reply};
 use pycluster_store::keyspace::KeyHasher;
 use pycluster_store::segmented::{Hashed, SegmentedTable};
 use pycluster_system::clock::random_seeds;
@@ -46,6 +48,8 @@ pub struct PubSub {
     hasher: KeyHasher,
     channels: Table,
     patterns: Table,
+    /// The names in `patterns`.
+    pattern_index: PatternMap<()>,
     shards: Table,
     /// The number of clients with at least one subscription.
     pub clients_count: usize,
@@ -63,6 +67,7 @@ impl PubSub {
             hasher: KeyHasher::new(random_seeds()),
             channels: Table::default(),
             patterns: Table::default(),
+            pattern_index: PatternMap::default(),
             shards: Table::default(),
             clients_count: 0,
             pending: Vec::new(),
@@ -121,11 +126,12 @@ impl PubSub {
     /// Returns the patterns that match `channel`, each with its subscribers. They are sorted, so a client
     /// with several matching patterns always receives its messages in the same order.
     pub(crate) fn matching_patterns(&self, channel: &[u8]) -> Vec<(Arc<[u8]>, Vec<ClientKey>)> {
-        let matches = |subscribers: &&Subscribers| glob::matches(&subscribers.name.bytes, channel, false);
-        let matching = self.patterns.iter().filter(matches);
-        let mut matching: Vec<(Arc<[u8]>, Vec<ClientKey>)> = matching
-            .map(|subscribers| {
-                (Arc::clone(&subscribers.name.bytes), subscribers.clients.iter().copied().collect())
+        let mut matching: Vec<(Arc<[u8]>, Vec<ClientKey>)> = self
+            .pattern_index
+            .matching(channel)
+            .filter_map(|pattern| {
+                let clients = self.subscribers(SubscriptionKind::Pattern, pattern)?;
+                Some((Arc::clone(pattern), clients.iter().copied().collect()))
             })
             .collect();
         matching.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
@@ -161,6 +167,9 @@ impl PubSub {
             subscribers.announced_count = subscribers.clients.len() as u32;
         }
         let added_counts = previous_count.max(1) + 1..=subscribers.announced_count;
+        if is_first && topic == SubscriptionKind::Pattern {
+            self.pattern_index.insert(Arc::clone(&own.bytes), ());
+        }
         subscriptions.names_bytes += name.len();
         subscriptions.table_for_mut(topic).find_or_insert(hash, |_| false, || own);
         if !session.flags.contains(SessionFlags::SUBSCRIBED) {
@@ -230,6 +239,9 @@ impl PubSub {
         }
         if was_last {
             table.remove(name.hash, is_match);
+            if topic == SubscriptionKind::Pattern {
+                self.pattern_index.remove(&name.bytes);
+            }
         }
         if let Some(subscriptions) = &mut session.subscriptions {
             subscriptions.names_bytes -= name.bytes.len();

@@ -1,12 +1,10 @@
 //! The pub/sub subscriptions of one peer.
 
-use indexmap::IndexMap;
-use pycluster_resp::glob;
 use pycluster_store::keyspace::KeyHasher;
 
 use super::NameTable;
 use super::name_table::SEGMENT_COUNT;
-use crate::pubsub::CountMarkers;
+use crate::pubsub::{CountMarkers, PatternMap};
 
 pub(super) use pycluster_protocol::SubscriptionKind;
 
@@ -21,7 +19,7 @@ type Generation = u32;
 pub struct PeerSubscriptions {
     channels: NameTable<Generation>,
     shards: NameTable<Generation>,
-    patterns: IndexMap<Box<[u8]>, Generation>,
+    patterns: PatternMap<Generation>,
     generation: Generation,
     /// The next table segment to purge of names from earlier generations, or `None` if no purge is pending.
     stale_segment: Option<usize>,
@@ -34,8 +32,7 @@ impl PeerSubscriptions {
         match topic {
             SubscriptionKind::Shard => self.shards.get(hash, channel).is_some(),
             SubscriptionKind::Channel | SubscriptionKind::Pattern => {
-                self.channels.get(hash, channel).is_some()
-                    || self.patterns.keys().any(|pattern| glob::matches(pattern, channel, false))
+                self.channels.get(hash, channel).is_some() || self.patterns.matching(channel).next().is_some()
             }
         }
     }
@@ -48,7 +45,7 @@ impl PeerSubscriptions {
     /// Returns the number of receivers of a channel's message. A name to which no proxy subscribes counts as one.
     pub(super) fn count_receivers(&self, hasher: &KeyHasher, channel: &[u8]) -> usize {
         let is_announced = |name: &[u8]| self.channels.get(hasher.hash(name), name).is_some();
-        let patterns = self.patterns.keys().filter(|pattern| glob::matches(pattern, channel, false));
+        let patterns = self.patterns.matching(channel);
         let names = patterns
             .map(|pattern| (SubscriptionKind::Pattern, &**pattern))
             .chain(is_announced(channel).then_some((SubscriptionKind::Channel, channel)));
@@ -60,7 +57,7 @@ impl PeerSubscriptions {
         match topic {
             SubscriptionKind::Channel => self.channels.get(hash, name).is_some(),
             SubscriptionKind::Shard => self.shards.get(hash, name).is_some(),
-            SubscriptionKind::Pattern => self.patterns.contains_key(name),
+            SubscriptionKind::Pattern => self.patterns.contains(name),
         }
     }
 
@@ -70,7 +67,7 @@ impl PeerSubscriptions {
         match topic {
             SubscriptionKind::Channel => self.channels.insert(hash, name, generation),
             SubscriptionKind::Shard => self.shards.insert(hash, name, generation),
-            SubscriptionKind::Pattern => drop(self.patterns.insert(name.into(), generation)),
+            SubscriptionKind::Pattern => self.patterns.insert(name.into(), generation),
         }
     }
 
@@ -79,7 +76,7 @@ impl PeerSubscriptions {
         match topic {
             SubscriptionKind::Channel => drop(self.channels.remove(hash, name)),
             SubscriptionKind::Shard => drop(self.shards.remove(hash, name)),
-            SubscriptionKind::Pattern => drop(self.patterns.swap_remove(name)),
+            SubscriptionKind::Pattern => self.patterns.remove(name),
         }
     }
 
@@ -99,7 +96,7 @@ impl PeerSubscriptions {
         let Some(segment) = self.stale_segment else { return false };
         let current = self.generation;
         if segment == 0 {
-            self.patterns.retain(|_, generation| *generation == current);
+            self.patterns.retain(|generation| *generation == current);
         }
         self.channels.retain_in_segment(segment, |generation| *generation == current);
         self.shards.retain_in_segment(segment, |generation| *generation == current);
@@ -109,8 +106,7 @@ impl PeerSubscriptions {
 
     /// Frees one portion of the subscriptions. Returns false if none were left.
     pub fn free_step(&mut self) -> bool {
-        let patterns = self.patterns.len();
-        self.patterns.truncate(patterns.saturating_sub(PATTERNS_PER_STEP));
+        let patterns = (0..PATTERNS_PER_STEP).take_while(|_| self.patterns.pop()).count();
         patterns > 0 || self.channels.drop_segment() || self.shards.drop_segment()
     }
 }

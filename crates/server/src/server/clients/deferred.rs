@@ -240,14 +240,25 @@ impl Server {
     }
 
     /// Defers the client's output after the first `from_bytes` pending bytes until all other nodes know this
-    /// node's subscriptions. The subscriber then receives everything published after the confirmation.
+    /// node's subscriptions, including their count markers.
     pub fn defer_subscribe_reply(&mut self, session: &mut Session, from_bytes: usize) {
-        let Some(offset) = self.pubsub.announcements.unacked_sequence() else { return };
+        if let Some(sequence) = self.pubsub.announcements.unacked_sequence() {
+            self.pubsub.announcements.flush();
+            self.defer_until_announced(session, from_bytes, sequence);
+        }
+    }
+
+    /// Defers the client's output after the first `from_bytes` pending bytes until all other nodes have the
+    /// announcement `sequence`. The subscriber then receives everything published after the confirmation.
+    pub fn defer_until_announced(&mut self, session: &mut Session, from_bytes: usize, sequence: u64) {
+        if sequence <= self.pubsub.announcements.acked_sequence() {
+            return;
+        }
         let start = session.bytes_out + from_bytes as u64;
         let deadline_us = self.now.monotonic_us + SUBSCRIPTION_TIMEOUT_US.max(self.remote_delay_us());
         self.waiting.deferred.push(
             session,
-            DeferredReply::with_deadline(start, offset, ReleaseCondition::Announced, deadline_us),
+            DeferredReply::with_deadline(start, sequence, ReleaseCondition::Announced, deadline_us),
         );
     }
 

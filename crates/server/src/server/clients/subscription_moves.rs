@@ -250,9 +250,11 @@ impl Server {
         self.update_moves(keyspace);
     }
 
-    /// Starts and ends the waits for subscriptions. Runs after each batch, and after a change of role or topology.
+    /// Starts and ends the waits for subscriptions, and announces delayed counts. Runs after each batch, and after a
+    /// change of role or topology.
     #[inline]
     pub fn advance_subscription_moves(&mut self, keyspace: &mut Keyspace) {
+        self.pubsub.announcements.flush_if_due(self.now.monotonic_us);
         if self.is_moving_subscriptions() || self.waiting.pauses.writes.intersects(HOLDS) {
             self.update_moves(keyspace);
         }
