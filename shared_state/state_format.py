@@ -24,6 +24,7 @@ rest   the body: the fields of :class:`PersistentState` in CBOR
 Format versions 2 to 4 have this layout, so a file keeps its header until it has to grow.
 """
 
+import functools
 import hashlib
 
 import attrs
@@ -112,7 +113,13 @@ def parse(data: bytes) -> ParsedStateFile:
     if not valid:
         raise StateFileError("both copies of the state in the file are corrupt")
     seq, body = max(valid)
-    return ParsedStateFile(state=decode_record(PersistentState, body), seq=seq, area_bytes=area_bytes)
+    return ParsedStateFile(state=_decode_state(body), seq=seq, area_bytes=area_bytes)
+
+
+@functools.lru_cache(maxsize=1)
+def _decode_state(body: bytes) -> PersistentState:
+    # The supervisor reads each version several times, and the cost of decoding grows with the users.
+    return decode_record(PersistentState, body)
 
 
 def _parse_area(data: bytes) -> tuple[int, bytes] | None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Self
 import attrs
 
 from pycluster.bus.spec import spec_fields_from_settings
+from pycluster.cluster.map.fact_names import BOOKKEEPING_PREFIX
 from pycluster.cluster.plan import assign_roles
 from pycluster.node.settings.layers import Resolved
 from pycluster.runtime.bind import main_host, parse_bind
@@ -16,7 +17,7 @@ from pycluster.runtime.reporting.logs import LogFormat
 from pycluster.supervisor.configuration.cluster_wide_value import ClusterWideValue
 from pycluster.supervisor.configuration.local_users import without_deleted_users
 from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK
-from pycluster.supervisor.configuration.port_entries import entries_for_settings
+from pycluster.supervisor.configuration.port_entries import entries_for_settings, is_port_entry
 from pycluster.supervisor.configuration.resolver import resolve_host
 from pycluster.supervisor.configuration.settings import (
     STOP_WRITES_SETTING,
@@ -102,6 +103,15 @@ class ClusterConfig(Topology):
         """The effective settings of this host's nodes with their sources, excluding per-node values."""
         cluster_wide = {name: each.value for name, each in self.common.items()}
         return resolve_host(self.given, self.defaulted, cluster_wide)
+
+    @cached_property
+    def port_values(self) -> Mapping[str, str]:
+        """The port entries and facts in `common`, so that no node's settings need a scan of all users."""
+        return {
+            name: each.value
+            for name, each in self.common.items()
+            if is_port_entry(name) and not name.startswith(BOOKKEEPING_PREFIX)
+        }
 
     @property
     def settings(self) -> dict[str, str]:

@@ -29,7 +29,7 @@ def committed_facts(settings: ClusterSettings) -> dict[str, str]:
 
 def received_facts(config: ClusterConfig) -> dict[str, str]:
     """Return the facts that a host has received."""
-    return facts_among({name: each.value for name, each in config.common.items()})
+    return facts_among(config.port_values)
 
 
 def closed_nodes(config: ClusterConfig) -> list[NodePlan]:

@@ -83,7 +83,7 @@ def with_recorded_stores(config: ClusterConfig) -> ClusterConfig:
 
 
 def _stated_settings(config: ClusterConfig, plain_port: int, share: str) -> Resolved:
-    entries = (each for each in port_entries(config.common) if each.port == plain_port)
+    entries = (each for each in port_entries(config.port_values) if each.port == plain_port)
     changed_by_clients = {each.setting: config.common[each.name].value for each in entries}
     return _configured_settings(config, plain_port, share).overridden(Source.CLIENT, changed_by_clients)
 

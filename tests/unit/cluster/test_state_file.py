@@ -43,6 +43,11 @@ def test_load_returns_the_most_recently_saved_state(path):
     assert load(path)[1] == nth_state(5)
 
 
+def test_unchanged_state_is_decoded_once(path):
+    StateFile(path).save(nth_state(7))
+    assert load(path)[1] is load(path)[1]
+
+
 def test_saving_allocates_no_disk_space(path):
     file = StateFile(path)
     file.save(nth_state(0))
