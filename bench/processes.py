@@ -35,13 +35,12 @@ def cpu_ns(pid: int) -> int:
         raise ProcessLookupError(f"no process {pid}") from exc
 
 
-def wait_until_idle(*pids: int) -> None:
-    """Wait until no thread of the processes is busy at consecutive checks, for at most `IDLE_TIMEOUT_S`."""
+def wait_until_idle(pid: int, checks: int = IDLE_CHECKS) -> None:
+    """Wait until no thread of a process is busy at consecutive checks, for at most `IDLE_TIMEOUT_S`."""
     idle_checks = 0
-    threads = [path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/stat")]
     for _ in poll(IDLE_TIMEOUT_S, IDLE_POLL_INTERVAL_S):
-        idle_checks = 0 if any(map(_is_busy, threads)) else idle_checks + 1
-        if idle_checks == IDLE_CHECKS:
+        idle_checks = 0 if any(map(_is_busy, Path(f"/proc/{pid}/task").glob("*/stat"))) else idle_checks + 1
+        if idle_checks == checks:
             return
 
 

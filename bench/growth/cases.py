@@ -47,6 +47,7 @@ class Containing:
 
 type Expected = str | bytes | int | Containing | type[int] | None
 """A reply, or any element of a nested reply. `int` stands for every integer."""
+type Step = tuple[Command, Expected]
 
 
 def split(command: Command) -> Args:
@@ -61,22 +62,27 @@ class Operation:
     Attributes:
         steps: Without steps, the operation measures the idle servers.
         touches_all: The operation must process everything, or all of a large value.
-        is_pipelined: All steps are sent in one round trip.
-        tasks: The number of concurrent tasks that run the steps. The cost is that of one task.
+        pipelined: Unless 0, the steps are sent that many times in one round trip.
+        tasks: The number of concurrent tasks that run the steps.
     """
 
     name: str
-    steps: Sequence[tuple[Command, Expected]]
+    steps: Sequence[Step]
     via: Sequence[Interface] = RESP
     touches_all: bool = False
-    is_pipelined: bool = False
+    pipelined: int = 0
     tasks: int = 1
 
+    @property
+    def copies(self) -> int:
+        """How often one run performs the steps."""
+        return self.pipelined or self.tasks
+
     def check(self, replies: Sequence[object]) -> None:
-        """Raise `BenchError` unless ``replies`` are those that the steps of all tasks expect."""
-        if len(replies) != len(self.steps) * self.tasks:
-            raise BenchError(f"got {len(replies)} replies to {len(self.steps) * self.tasks} commands")
-        for (command, expected), reply in zip([*self.steps] * self.tasks, replies, strict=True):
+        """Raise `BenchError` unless ``replies`` are those that one run expects."""
+        if len(replies) != len(self.steps) * self.copies:
+            raise BenchError(f"got {len(replies)} replies to {len(self.steps) * self.copies} commands")
+        for (command, expected), reply in zip([*self.steps] * self.copies, replies, strict=True):
             reject_errors(command, reply)
             if not any(_matches(element, expected) for element in _elements(reply)):
                 raise BenchError(f"{command!r:.80} returned {reply!r:.200} instead of {expected!r:.80}")

@@ -73,7 +73,7 @@ class Servers:
         sharded = [each for each in interfaces if each is not Interface.REDIS_PORT]
         dedicated = [each for each in interfaces if each is Interface.REDIS_PORT]
         with self._stage(server, scenario) as stage:
-            for data_set in filter(None, (sharded, dedicated)):
+            for data_set in (each for each in (sharded, dedicated) if each):
                 with stage.filled(scenario, data_set[0]):
                     for interface in data_set:
                         costs |= _measure_interface(stage, scenario, interface, cases)

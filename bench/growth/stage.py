@@ -98,10 +98,12 @@ class Stage:
         server_ns = self.deployment.cpu_ns() - server_before
         for replies in results:
             operation.check(replies)
-        return server_ns, client_ns, len(results) * operation.tasks
+        return server_ns, client_ns, len(results) * operation.copies
 
     def _settle(self) -> None:
-        processes.wait_until_idle(*(member.pid for member in self.deployment.members))
+        """Wait for the replicas. A longer wait would add the cost of the processes' timers to a lap."""
+        for member in self.deployment.members:
+            processes.wait_until_idle(member.pid, checks=1)
 
     def _aof_bytes(self) -> float:
         """Return the size of one copy of the AOFs. Each shard has two."""
@@ -182,4 +184,6 @@ def _perform(session: sessions.Session, operation: Operation) -> list[object]:
         return []
     if operation.tasks > 1:
         return session.run_tasks(commands, operation.tasks)
-    return session.run_pipeline(commands) if operation.is_pipelined else session.run(commands)
+    return (
+        session.run_pipeline(commands * operation.pipelined) if operation.pipelined else session.run(commands)
+    )

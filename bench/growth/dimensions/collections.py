@@ -32,7 +32,7 @@ def _hash(size: int) -> Scenario:
     field = f"f{size // 2}"
     return _scenario(
         lambda: _filling("HSET {t}c", lambda index: (f"f{index}", "v"), size),
-        Operation("add and remove one", [("HSET {t}c new v", 1), ("HDEL {t}c new", 1)]),
+        at_ports("add and remove one", ("HSET {t}c new v", 1), ("HDEL {t}c new", 1)),
         at_ports("read one", (f"HGET {{t}}c {field}", "v"), ("HRANDFIELD {t}c 2", Containing("f"))),
         at_ports("HSCAN", ("HSCAN {t}c 0", "v")),
         whole("HGETALL", ("HGETALL {t}c", field)),
@@ -53,7 +53,7 @@ def _expiring_hash(size: int) -> Scenario:
 def _list(size: int) -> Scenario:
     return _scenario(
         lambda: _filling("RPUSH {t}c", lambda index: (f"e{index}",), size),
-        Operation("push and pop", [("LPUSH {t}c new", size + 1), ("LPOP {t}c", "new")]),
+        at_ports("push and pop", ("LPUSH {t}c new", size + 1), ("LPOP {t}c", "new")),
         at_ports("use the ends", ("LRANGE {t}c -10 -1", f"e{size - 1}"), (f"LTRIM {{t}}c 0 {size}", "OK")),
         at_ports("remove the last", ("RPUSH {t}c new", size + 1), ("LREM {t}c -1 new", 1)),
         whole("LINDEX", (f"LINDEX {{t}}c {size // 2}", f"e{size // 2}")),
@@ -65,7 +65,7 @@ def _list(size: int) -> Scenario:
 def _set(size: int) -> Scenario:
     return _scenario(
         lambda: [*_filling("SADD {t}c", lambda index: (f"m{index}",), size), "SADD {t}few m1 other"],
-        Operation("add and remove one", [("SADD {t}c new", 1), ("SREM {t}c new", 1)]),
+        at_ports("add and remove one", ("SADD {t}c new", 1), ("SREM {t}c new", 1)),
         at_ports("read one", ("SISMEMBER {t}c m1", 1), ("SRANDMEMBER {t}c 2", Containing("m"))),
         at_ports("combine with a small set", ("SINTER {t}c {t}few", "m1"), ("SDIFF {t}few {t}c", "other")),
         at_ports("SSCAN", ("SSCAN {t}c 0", Containing("m"))),
@@ -77,7 +77,7 @@ def _sorted_set(size: int) -> Scenario:
     middle = size // 2
     return _scenario(
         lambda: [*_filling("ZADD {t}c", lambda index: (index, f"m{index}"), size), "ZADD {t}few 1 m1"],
-        Operation("add and remove one", [(f"ZADD {{t}}c {middle} new", 1), ("ZREM {t}c new", 1)]),
+        at_ports("add and remove one", (f"ZADD {{t}}c {middle} new", 1), ("ZREM {t}c new", 1)),
         at_ports("add and pop", ("ZADD {t}c -1 new", 1), ("ZPOPMIN {t}c", "new")),
         at_ports("rank and count", (f"ZRANK {{t}}c m{middle}", middle), ("ZCOUNT {t}c 1 +inf", size - 1)),
         at_ports(
@@ -106,12 +106,10 @@ def _stream(size: int) -> Scenario:
         ),
         at_ports("XINFO", ("XINFO STREAM {t}c", "length"), ("XINFO GROUPS {t}c", size)),
         whole("XRANGE", (f"XRANGE {{t}}c - {size}", middle)),
-        Operation(
+        at_ports(
             "add and consume one",
-            [
-                ("XADD {t}c * f new", Containing("-")),
-                ("XREADGROUP GROUP workers first NOACK STREAMS {t}c >", "new"),
-            ],
+            ("XADD {t}c * f new", Containing("-")),
+            ("XREADGROUP GROUP workers first NOACK STREAMS {t}c >", "new"),
         ),
     )
 

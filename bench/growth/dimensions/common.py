@@ -6,21 +6,27 @@ from pycluster.bench.growth.cases import (
     PORTS,
     Command,
     Containing,
-    Expected,
     Interface,
     Operation,
+    Step,
 )
 
 PIPELINE_DEPTH = 16
+"""A pipeline shows a cost per command that the system calls of a round trip would hide."""
 KEY = "{t}ordinary"
 
 
-def at_ports(name: str, *steps: tuple[Command, Expected]) -> Operation:
-    """Return an operation that the Python client would only pass through."""
+def at_ports(name: str, *steps: Step) -> Operation:
+    """Return a pipelined operation that the Python client would only pass through."""
+    return Operation(name, steps, via=PORTS, pipelined=PIPELINE_DEPTH)
+
+
+def administrative(name: str, *steps: Step) -> Operation:
+    """Return an operation that costs much more than a round trip."""
     return Operation(name, steps, via=PORTS)
 
 
-def whole(name: str, *steps: tuple[Command, Expected]) -> Operation:
+def whole(name: str, *steps: Step) -> Operation:
     """Return an operation that must touch everything."""
     return Operation(name, steps, via=PORTS, touches_all=True)
 
@@ -32,15 +38,9 @@ def command_line(name: str, *steps: tuple[Command, str], touches_all: bool = Fal
 
 
 SET_AND_GET = Operation("SET and GET", [(f"SET {KEY} v", "OK"), (f"GET {KEY}", "v")], via=NETWORK)
-# A pipeline shows a cost per command that the system calls of a round trip would hide.
-PIPELINE = Operation(
-    "pipeline of SETs and GETs",
-    [step for step in SET_AND_GET.steps for _ in range(PIPELINE_DEPTH)],
-    via=NETWORK,
-    is_pipelined=True,
-)
+PIPELINE = Operation("pipelined SET and GET", SET_AND_GET.steps, via=NETWORK, pipelined=PIPELINE_DEPTH)
 ORDINARY = (SET_AND_GET, PIPELINE)
-INFO = at_ports("INFO", ("INFO", Containing("connected_clients")))
+INFO = administrative("INFO", ("INFO", Containing("connected_clients")))
 IDLE = Operation("idle", (), via=[Interface.CACHE_PORT])
 STATUS = command_line("status", ("status", "primary"))
 BACKUP = command_line("backup", (f"backup {NEW_FOLDER}", "new-folder"), touches_all=True)

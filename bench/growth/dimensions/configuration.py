@@ -8,7 +8,9 @@ from pycluster.bench.growth.dimensions.common import (
     IDLE,
     INFO,
     ORDINARY,
+    PIPELINE_DEPTH,
     STATUS,
+    administrative,
     at_ports,
     command_line,
     whole,
@@ -22,8 +24,10 @@ CONFIG_SET = command_line(
 USER_OPERATIONS = (
     *ORDINARY,
     at_ports("AUTH", ("AUTH u1 secret", "OK"), ("AUTH default any", "OK")),
-    at_ports("add and delete a user", ("ACL SETUSER new on >secret ~* +@read", "OK"), ("ACL DELUSER new", 1)),
-    at_ports(
+    administrative(
+        "add and delete a user", ("ACL SETUSER new on >secret ~* +@read", "OK"), ("ACL DELUSER new", 1)
+    ),
+    administrative(
         "CONFIG SET", ("CONFIG SET maxmemory-samples 11", "OK"), ("CONFIG SET maxmemory-samples 12", "OK")
     ),
     INFO,
@@ -46,8 +50,8 @@ def _functions(count: int, padding_bytes: int) -> Scenario:
         data=lambda: (_load(f"f{index}", padding_bytes) for index in range(count)),
         operations=[
             *ORDINARY,
-            Operation("FCALL", [("FCALL f1 1 {t}k", 7)]),
-            at_ports("load and delete a library", (_load("new"), "new"), ("FUNCTION DELETE new", "OK")),
+            Operation("FCALL", [("FCALL f9 1 {t}k", 7)], pipelined=PIPELINE_DEPTH),
+            administrative("load and delete a library", (_load("new"), "new"), ("FUNCTION DELETE new", "OK")),
             INFO,
             IDLE,
             STATUS,
@@ -62,7 +66,7 @@ def _scripts(size: int) -> Scenario:
         data=lambda: (("SCRIPT", "LOAD", f"return {index}") for index in range(size)),
         operations=[
             *ORDINARY,
-            Operation("EVALSHA", [(f"EVALSHA {digest} 1 {{t}}k", 1)]),
+            Operation("EVALSHA", [(f"EVALSHA {digest} 1 {{t}}k", 1)], pipelined=PIPELINE_DEPTH),
             Operation("EVAL", [(("EVAL", "return redis.call('SET', KEYS[1], 'v')", 1, "{t}k"), "OK")]),
             at_ports("SCRIPT LOAD", (("SCRIPT", "LOAD", "return 1"), digest)),
             INFO,
@@ -95,7 +99,7 @@ def _databases(size: int) -> Scenario:
                 ("FLUSHDB", "OK"),
                 ("SELECT 0", "OK"),
             ),
-            at_ports("INFO stats", ("INFO stats", Containing("total_commands_processed"))),
+            administrative("INFO stats", ("INFO stats", Containing("total_commands_processed"))),
             IDLE,
         ],
     )
@@ -115,7 +119,7 @@ def _host(size: int) -> Scenario:
 
 
 DIMENSIONS = (
-    Dimension("functions", 20, 2_000, lambda size: _functions(size, 0)),
+    Dimension("functions", 10, 1_000, lambda size: _functions(size, 0)),
     Dimension(
         "function-bytes", 80_000, 8_000_000, lambda size: _functions(20, size // 20), ["Function libraries"]
     ),

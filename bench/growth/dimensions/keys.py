@@ -11,6 +11,7 @@ from pycluster.bench.growth.cases import (
     Interface,
     Operation,
     Scenario,
+    Step,
 )
 from pycluster.bench.growth.dimensions.common import (
     BACKUP,
@@ -36,11 +37,13 @@ ODD_SHAPES: dict[str, Callable[[int], str]] = {
 
 def _uses(name: Callable[[int], str], size: int) -> list[Operation]:
     old, new = name(size // 2), name(size)
-    add_and_delete = [(f"SET {new} v", "OK"), (f"DEL {new}", 1)]
+    add_and_delete: list[Step] = [(f"SET {new} v", "OK"), (f"DEL {new}", 1)]
     return [
-        Operation("read one", [(f"GET {old}", "v")], via=NETWORK),
-        Operation("add and delete one", add_and_delete * PIPELINE_DEPTH, via=NETWORK, is_pipelined=True),
-        Operation("increment with a token", [(f"INCR {new}", 1), (f"DEL {new}", 1)]),
+        Operation("read one", [(f"GET {old}", "v")], via=NETWORK, pipelined=PIPELINE_DEPTH),
+        Operation("add and delete one", add_and_delete, via=NETWORK, pipelined=PIPELINE_DEPTH),
+        Operation(
+            "increment with a token", [(f"INCR {new}", 1), (f"DEL {new}", 1)], pipelined=PIPELINE_DEPTH
+        ),
         at_ports("SCAN", (f"EXISTS {old}", 1), ("SCAN 0 COUNT 10", Containing(""))),
         at_ports(
             "RANDOMKEY and DBSIZE", (f"EXISTS {old}", 1), ("RANDOMKEY", Containing("")), ("DBSIZE", int)
@@ -83,7 +86,7 @@ def _expiring_keys(size: int) -> Scenario:
 
 def _key_length(fill: str, size: int) -> Scenario:
     key = (fill * size)[:size]
-    steps = [(("SET", key, "v"), "OK"), (("GET", key), "v"), (("DEL", key), 1)]
+    steps: list[Step] = [(("SET", key, "v"), "OK"), (("GET", key), "v"), (("DEL", key), 1)]
     return Scenario(
         data=lambda: [("SET", key + "2", "v")],
         operations=[

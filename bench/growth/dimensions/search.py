@@ -4,12 +4,20 @@ from collections.abc import Sequence
 from functools import partial
 
 from pycluster.bench.growth.cases import Command, Containing, Dimension, Operation, Scenario
-from pycluster.bench.growth.dimensions.common import IDLE, INFO, ORDINARY, STATUS, at_ports, whole
+from pycluster.bench.growth.dimensions.common import (
+    IDLE,
+    INFO,
+    ORDINARY,
+    STATUS,
+    administrative,
+    at_ports,
+    whole,
+)
 from pycluster.bench.growth.dimensions.values import random_vector
 
 DOCUMENT = "{t}doc:1"
 CREATE = "FT.CREATE main PREFIX 1 {t}doc: SCHEMA title TEXT"
-CREATE_AND_DROP = at_ports(
+CREATE_AND_DROP = administrative(
     "create and drop an index",
     ("FT.CREATE new PREFIX 1 new: SKIPINITIALSCAN SCHEMA title TEXT", "OK"),
     ("FT.DROPINDEX new", "OK"),
@@ -37,7 +45,9 @@ def _words(template: str, size: int) -> str:
 
 def _indexes(size: int) -> Scenario:
     others = [f"FT.CREATE i{index} PREFIX 1 p{index}: SCHEMA title TEXT" for index in range(size)]
-    alias = at_ports("add and delete an alias", ("FT.ALIASADD new main", "OK"), ("FT.ALIASDEL new", "OK"))
+    alias = administrative(
+        "add and delete an alias", ("FT.ALIASADD new main", "OK"), ("FT.ALIASDEL new", "OK")
+    )
     return _scenario([CREATE, *others], alias, whole("FT._LIST", ("FT._LIST", "main")), INFO, IDLE, STATUS)
 
 
@@ -49,7 +59,7 @@ def _documents(size: int) -> Scenario:
         [f"{CREATE} price NUMERIC color TAG", *documents],
         at_ports("query a tag", ("FT.SEARCH main @color:{c7}", "{t}doc:n7")),
         at_ports("query a short range", (("FT.SEARCH", "main", "@price:[7 9]"), "{t}doc:n7")),
-        at_ports("FT.INFO", ("FT.INFO main", "num_docs")),
+        administrative("FT.INFO", ("FT.INFO main", "num_docs")),
     )
 
 
@@ -73,7 +83,7 @@ def _stopwords(size: int) -> Scenario:
 
 def _synonyms(size: int) -> Scenario:
     groups = [f"FT.SYNUPDATE main g{group} {_words(f'g{group}w{{}}', 100)}" for group in range(size // 100)]
-    return _scenario([CREATE, *groups], at_ports("update a group", ("FT.SYNUPDATE main g0 g0w0", "OK")))
+    return _scenario([CREATE, *groups], administrative("update a group", ("FT.SYNUPDATE main g0 g0w0", "OK")))
 
 
 def _vector_dimensions(size: int) -> Scenario:

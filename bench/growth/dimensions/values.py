@@ -4,7 +4,16 @@ import json
 import random
 import struct
 
-from pycluster.bench.growth.cases import CLIENTS, Args, Containing, Dimension, Interface, Operation, Scenario
+from pycluster.bench.growth.cases import (
+    CLIENTS,
+    Args,
+    Containing,
+    Dimension,
+    Interface,
+    Operation,
+    Scenario,
+    Step,
+)
 from pycluster.bench.growth.dimensions.common import SET_AND_GET, at_ports, whole
 
 
@@ -16,7 +25,7 @@ def random_vector(dimensions: int, seed: int) -> bytes:
 
 def _string(size: int) -> Scenario:
     value = random.Random(0).randbytes(size)
-    write_and_read = [(("SET", "{t}v", value), "OK"), (("GET", "{t}v"), value)]
+    write_and_read: list[Step] = [(("SET", "{t}v", value), "OK"), (("GET", "{t}v"), value)]
     return Scenario(
         data=lambda: [("SET", "{t}v", value), ("HSET", "{t}h", "large", value)],
         operations=[
@@ -39,10 +48,10 @@ def _string(size: int) -> Scenario:
 def _session_value(size: int) -> Scenario:
     # The value is too small to affect the CPU time, but shows in the AOF if a read copies it there.
     value = "v" * size
-    steps = [("GET {t}v", value), ("EXPIRE {t}v 3600", 1)]
+    steps: list[Step] = [("GET {t}v", value), ("EXPIRE {t}v 3600", 1)]
     return Scenario(
         data=lambda: [("SET", "{t}v", value)],
-        operations=[Operation("pipelined GET and EXPIRE", steps, is_pipelined=True)],
+        operations=[Operation("pipelined GET and EXPIRE", steps, pipelined=1)],
     )
 
 
