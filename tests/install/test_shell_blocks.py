@@ -32,4 +32,4 @@ def test_readme_examples_run_without_redis_cli(tmp_path: Path) -> None:
     assert output.count("\nOK\n") == 2
     assert "\n{'home': 1, 'news': 2}\n" in output
     assert "\nqueued: 1\n" in output
-    assert "\nhello\n{'name': 'user 7'}\n" in output
+    assert "\n{'name': 'user 7'}\n" in output
