@@ -34,6 +34,14 @@ impl Call<'_> {
         }
     }
 
+    /// Replicates the command as it is, unless it has been rewritten. A command that has a `Fallback` needs this
+    /// call, because the default path does not record its position in the stream.
+    pub(crate) fn replicate_extended_command(&mut self) {
+        if self.dirty > 0 && !self.has_custom_replication {
+            self.replicate(&args_with_original_name(self.spec, self.args));
+        }
+    }
+
     /// Replicates a key's expiry as PEXPIREAT with a Unix time in milliseconds.
     pub(crate) fn replicate_expiry(&mut self, key: &HashedKey<'_>, deadline_ms: i64) {
         if !self.is_replicated {

@@ -5,6 +5,7 @@ use std::io::IoSlice;
 use pycluster_server::Core;
 use pycluster_server::clients::{Client, ReplicaState, SessionFlags};
 use pycluster_server::replication::{ping_padding, update_unsent_bytes};
+use pycluster_system::log_lines;
 use pycluster_tls::Transport;
 use rustix::io::Errno;
 use rustix::net::{self, SendAncillaryBuffer, SendFlags};
@@ -41,6 +42,14 @@ impl Reactor {
             return Ok(());
         }
         let log = &server.stream.log;
+        if !link.supports_restore_from && log.extended_commands.needs_full_sync(link.position) {
+            log_lines::add(&format!(
+                "closing the link to replica {}: it cannot apply a value that was written in chunks, \
+                 and needs a full sync",
+                client.session.address
+            ));
+            return Err(ConnectionClosed);
+        }
         let start_position = link.position;
         while link.position < log.end() && link.position - start_position < BYTES_PER_FLUSH_MAX {
             let record = if link.supports_records { None } else { log.extended_commands.next(link.position) };

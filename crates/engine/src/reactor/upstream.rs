@@ -9,7 +9,7 @@ use pycluster_resp::{Progress, RequestLimits};
 use pycluster_server::Core;
 use pycluster_server::clients::{Admission, Client, SessionFlags, WaitReason};
 use pycluster_server::replication::{
-    FullSyncError, Handshake, ReplicationEvent, ZERO_COPY_BYTES_MIN, is_extended_command,
+    Fallback, FullSyncError, Handshake, ReplicationEvent, ZERO_COPY_BYTES_MIN,
 };
 use pycluster_store::keyspace::ExpiryMode;
 use pycluster_system::clock::Now;
@@ -247,13 +247,13 @@ impl Reactor {
                 Ok(Progress::Complete { consumed }) => {
                     let args = client.parser.args(&bytes[at..]);
                     if !args.is_empty() {
-                        if is_extended_command(args.get(0)) {
+                        if let Some(fallback) = Fallback::of(args.get(0))
+                            && let Some(upstream) = &mut core.server.replication.upstream
+                        {
                             let position = start + at as u64;
-                            core.server
-                                .stream
-                                .log
-                                .extended_commands
-                                .add(position..position + consumed as u64);
+                            upstream
+                                .unlogged_extended_commands
+                                .push((position..position + consumed as u64, fallback));
                         }
                         let prepared = dispatch::prepare(core, &client.session, args);
                         // Keys expire only when the primary deletes them, so the primary's commands must
@@ -306,6 +306,11 @@ impl Reactor {
             server.stream.log.append(&bytes[..complete_end]);
         }
         upstream.executed_bytes.extend_from_slice(&bytes[complete_end..at]);
+        let (log, unlogged) = (&mut server.stream.log, &mut upstream.unlogged_extended_commands);
+        let logged_count = unlogged.partition_point(|(range, _)| range.end <= log.end());
+        unlogged
+            .drain(..logged_count)
+            .for_each(|(range, fallback)| log.extended_commands.add(range, fallback));
         if bytes.len() - at > COMMAND_BYTES_MAX {
             upstream.close_reason = Some("a command from the primary is too large".to_owned());
             return Err(ConnectionClosed);

@@ -1,54 +1,81 @@
-//! Tracks replicated commands that only pycluster and Redis 8.8 support: XIDMPRECORD and XCFGSET (idempotent
-//! stream producers) and XNACK (entries released by consumers).
+//! Tracks the replicated commands that Redis or Valkey does not know.
 //!
-//! A replica that does not support such a command fails it and discards the enclosing transaction, including
-//! the stream entry. The command can't simply be omitted, because all readers share the same offsets. Such
-//! replicas get PINGs of the same length instead.
+//! Such a replica skips the command, discards the enclosing transaction, and keeps its link. The command can't
+//! simply be omitted, because all readers share the same offsets. Each command therefore has a [`Fallback`].
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// The capability (`REPLCONF capa`) announced by replicas that support these commands.
+/// The capability (`REPLCONF capa`) announced by replicas that need no [`Fallback::Padding`].
 pub const EXTENDED_COMMANDS_CAPABILITY: &[u8] = b"xidmprecord";
+
+const COMMANDS: [(&[u8], Fallback); 7] = [
+    (b"XNACK", Fallback::Padding),
+    (b"XCFGSET", Fallback::Padding),
+    (b"XIDMPRECORD", Fallback::Padding),
+    (b"FT._MERGECATALOG", Fallback::Padding),
+    (b"RESTOREFROM", Fallback::FullSync),
+    (b"VLOADCHUNK", Fallback::FullSync),
+    (b"CMS.LOADCHUNK", Fallback::FullSync),
+];
 
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 /// The prefix of a PING with one argument.
 const PING_WITH_ARG_PREFIX: &[u8] = b"*2\r\n$4\r\nPING\r\n$";
 
+/// The substitute for a command that a replica does not support.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fallback {
+    /// PINGs of the same length, for metadata that the replica would not load from a snapshot either.
+    Padding,
+    /// A disconnect and a full sync, for a command that writes a value.
+    FullSync,
+}
+
+impl Fallback {
+    /// Returns the fallback for the command `name`, or `None` if it needs none.
+    #[inline]
+    pub fn of(name: &[u8]) -> Option<Self> {
+        COMMANDS.iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, fallback)| *fallback)
+    }
+}
+
 /// The positions of these commands in the retained stream.
 #[derive(Debug, Default)]
 pub struct ExtendedCommands {
+    /// The commands with [`Fallback::Padding`].
     ranges: VecDeque<Range<u64>>,
-    /// Positions before this offset may be missing from the index.
+    /// Positions before this offset may be missing from `ranges`.
     complete_from: u64,
-}
-
-/// Returns whether `name` is one of these commands.
-#[inline]
-pub fn is_extended_command(name: &[u8]) -> bool {
-    match name.len() {
-        5 => name.eq_ignore_ascii_case(b"XNACK"),
-        7 => name.eq_ignore_ascii_case(b"XCFGSET"),
-        11 => name.eq_ignore_ascii_case(b"XIDMPRECORD"),
-        _ => false,
-    }
+    /// The end of the latest command with [`Fallback::FullSync`].
+    full_sync_before: u64,
 }
 
 impl ExtendedCommands {
     /// Records the position of a command, which must follow all recorded ones.
-    pub fn add(&mut self, range: Range<u64>) {
-        self.ranges.push_back(range);
+    pub fn add(&mut self, range: Range<u64>, fallback: Fallback) {
+        match fallback {
+            Fallback::Padding => self.ranges.push_back(range),
+            Fallback::FullSync => self.full_sync_before = range.end,
+        }
     }
 
-    /// Scans unparsed bytes that were appended up to `end`. If they may contain such a command, the index is
-    /// only complete from `end`.
+    /// Scans unparsed bytes that were appended up to `end`. If they may contain such a command, a replica that
+    /// lacks it can resume only at `end`.
     pub(crate) fn scan_unparsed(&mut self, bytes: &[u8], end: u64) {
-        let has_extended_command = [&b"XNACK"[..], b"XCFGSET", b"XIDMPRECORD"]
-            .iter()
-            .any(|name| bytes.windows(name.len()).any(|window| window.eq_ignore_ascii_case(name)));
-        if has_extended_command {
-            self.complete_from = end;
+        for (name, fallback) in COMMANDS {
+            if bytes.windows(name.len()).any(|window| window.eq_ignore_ascii_case(name)) {
+                match fallback {
+                    Fallback::Padding => self.complete_from = end,
+                    Fallback::FullSync => self.full_sync_before = end,
+                }
+            }
         }
+    }
+
+    /// Returns whether a command with [`Fallback::FullSync`] follows `offset`.
+    pub fn needs_full_sync(&self, offset: u64) -> bool {
+        offset < self.full_sync_before
     }
 
     /// Drops the positions that end at or before `offset`.
@@ -114,7 +141,7 @@ mod tests {
     #[test]
     fn next_extended_command_is_found_from_any_retained_offset() {
         let mut index = ExtendedCommands::default();
-        [10..20, 30..40, 50..60].into_iter().for_each(|range| index.add(range));
+        [10..20, 30..40, 50..60].into_iter().for_each(|range| index.add(range, Fallback::Padding));
         assert_eq!(
             [0, 19, 20, 60].map(|at| index.next(at)),
             [Some(10..20), Some(10..20), Some(30..40), None]
@@ -125,5 +152,12 @@ mod tests {
         assert!(index.is_complete_from(90) && !index.is_complete_from(89));
         index.scan_unparsed(b"GET k", 99);
         assert!(index.is_complete_from(90));
+    }
+
+    #[test]
+    fn restored_tail_with_a_chunked_value_needs_a_full_sync() {
+        let mut index = ExtendedCommands::default();
+        index.scan_unparsed(b"*4 RestoreFrom", 90);
+        assert!(index.needs_full_sync(89) && !index.needs_full_sync(90));
     }
 }

@@ -30,7 +30,7 @@ mod waits;
 pub(crate) use backoff::exponential_delay;
 pub(crate) use change_offsets::ChangeOffsets;
 pub use change_offsets::UNASSIGNED_OFFSET;
-pub use extended_commands::{EXTENDED_COMMANDS_CAPABILITY, is_extended_command, ping_padding};
+pub use extended_commands::{EXTENDED_COMMANDS_CAPABILITY, Fallback, ping_padding};
 pub use full_sync::FullSyncError;
 pub(crate) use full_sync::{FullSync, free_in_background};
 pub use history::{History, new_replication_id};

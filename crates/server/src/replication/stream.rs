@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use pycluster_resp::Args;
 
-use super::extended_commands::is_extended_command;
+use super::extended_commands::Fallback;
 use super::log::Log;
 use super::tap::Tap;
 
@@ -36,7 +36,7 @@ pub struct Stream {
     buffer: Vec<u8>,
     buffered_count: usize,
     /// The ranges of `buffer` that hold commands that not every reader supports.
-    extended_ranges: Vec<Range<usize>>,
+    extended_ranges: Vec<(Range<usize>, Fallback)>,
     depth: usize,
     /// A reusable buffer for [`Stream::add_echo`].
     message: Vec<u8>,
@@ -120,10 +120,10 @@ impl Stream {
         self.select(db);
         let start = self.buffer.len();
         let mut args = args.peekable();
-        let is_extended = args.peek().is_some_and(|name| is_extended_command(name));
+        let fallback = args.peek().and_then(|name| Fallback::of(name));
         write_command(&mut self.buffer, args);
-        if is_extended {
-            self.extended_ranges.push(start..self.buffer.len());
+        if let Some(fallback) = fallback {
+            self.extended_ranges.push((start..self.buffer.len(), fallback));
         }
         self.on_command_buffered(db, start);
     }
@@ -194,8 +194,10 @@ impl Stream {
             self.log.append(b"*1\r\n$5\r\nMULTI\r\n");
         }
         let start = self.log.end() as usize;
-        for range in self.extended_ranges.drain(..) {
-            self.log.extended_commands.add((start + range.start) as u64..(start + range.end) as u64);
+        for (range, fallback) in self.extended_ranges.drain(..) {
+            self.log
+                .extended_commands
+                .add((start + range.start) as u64..(start + range.end) as u64, fallback);
         }
         self.log.append_from(&mut self.buffer);
         if needs_multi {

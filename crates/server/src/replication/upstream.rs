@@ -1,6 +1,9 @@
 //! The replica's side of replication: its primary and the link to it.
 
+use std::ops::Range;
+
 use super::Replication;
+use super::extended_commands::Fallback;
 use super::full_sync::FullSync;
 use crate::clients::{ClientKey, Clients, Session};
 
@@ -59,6 +62,8 @@ pub struct Upstream {
     pub is_indexing: bool,
     /// Executed commands that are not in the log yet. A transaction is appended only when it is complete.
     pub executed_bytes: Vec<u8>,
+    /// The positions of the extended commands that are not in the log yet.
+    pub unlogged_extended_commands: Vec<(Range<u64>, Fallback)>,
     /// The primary's promotion, if the data has not reached it since the last partial resync.
     pub(crate) promotion: Option<Promotion>,
     /// The full sync in progress.
@@ -84,6 +89,7 @@ impl Upstream {
             ack_requested: false,
             is_indexing: false,
             executed_bytes: Vec::new(),
+            unlogged_extended_commands: Vec::new(),
             promotion: None,
             sync: None,
             unapplied_bytes: Vec::new(),

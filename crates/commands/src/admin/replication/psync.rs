@@ -82,8 +82,9 @@ fn partial_resync_offset(call: &Call<'_>, id: &[u8], next: i64) -> Option<u64> {
     let next = u64::try_from(next).ok().filter(|next| *next > 0)?;
     let server = &call.server;
     let in_backlog = server.replication.has_backlog && server.stream.log.can_resume_from(next - 1);
-    let is_readable = call.session.replica.as_ref().is_some_and(|link| link.supports_records)
-        || server.stream.log.extended_commands.is_complete_from(next - 1);
+    let (link, extended) = (call.session.replica.as_deref(), &server.stream.log.extended_commands);
+    let is_readable = (link.is_some_and(|link| link.supports_records) || extended.is_complete_from(next - 1))
+        && (link.is_some_and(|link| link.supports_restore_from) || !extended.needs_full_sync(next - 1));
     (in_backlog && is_readable && server.replication.history.can_partial_resync(id, next)).then_some(next - 1)
 }
 

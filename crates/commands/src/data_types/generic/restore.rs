@@ -176,6 +176,9 @@ impl<'a> Restoration<'a> {
 fn replicate_restore(call: &mut Call<'_>, deadline_ms: i64) {
     let mut digits = itoa::Buffer::new();
     let mut args: Vec<&[u8]> = call.args.iter_from(0).collect();
+    if call.server.commands.renamed.is_some() {
+        args[0] = call.spec.name.as_bytes();
+    }
     args[2] = digits.format(deadline_ms).as_bytes();
     args.push(b"ABSTTL");
     call.replicate(&args);

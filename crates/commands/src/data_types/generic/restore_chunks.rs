@@ -87,7 +87,9 @@ fn restorefrom(call: &mut Call<'_>) -> CommandResult {
     if !matches!(outcome, Ok(Ok(true))) {
         call.replicate(&[call.server.server_delete_command(), buffer.bytes]);
     }
-    restoration.finish(call, outcome, payload_bytes)
+    restoration.finish(call, outcome, payload_bytes)?;
+    call.replicate_extended_command();
+    Ok(())
 }
 
 fn scan_buffer(call: &mut Call<'_>, buffer: &HashedKey<'_>) -> Result<PayloadScan, CommandError> {
@@ -98,7 +100,7 @@ fn scan_buffer(call: &mut Call<'_>, buffer: &HashedKey<'_>) -> Result<PayloadSca
     Ok(scan)
 }
 
-/// Refuses a client's command while a replica would fail to apply RESTOREFROM.
+/// Refuses a client's command while a direct replica lacks RESTOREFROM. One RESTORE spares it a full sync.
 fn check_replicas(call: &Call<'_>) -> CommandResult {
     let mut links = call.server.replication.replicas(&call.server.clients).map(|(_, link)| link);
     if !call.keys.is_replaying() && links.any(|link| !link.snapshot_only && !link.supports_restore_from) {

@@ -174,6 +174,7 @@ fn loadchunk(call: &mut Call<'_>) -> CommandResult {
         return Err(CommandError::from_static("CMS: the chunk does not lie within the counters"));
     }
     call.record_change_without_event(&key);
+    call.replicate_extended_command();
     call.reply.ok();
     Ok(())
 }

@@ -29,6 +29,7 @@ fn vloadchunk(call: &mut Call<'_>) -> CommandResult {
     };
     result.map_err(|reason| CommandError::new(format!("ERR invalid chunk: {reason}")))?;
     call.record_change_without_event(&key);
+    call.replicate_extended_command();
     call.reply.ok();
     Ok(())
 }

@@ -121,6 +121,7 @@ impl Core {
             upstream.last_received_us = now_us;
             upstream.ack_requested = !full;
             upstream.executed_bytes.clear();
+            upstream.unlogged_extended_commands.clear();
             upstream.unapplied_bytes.clear();
             upstream.sync = sync.map(Box::new);
             let offset = version_since.unwrap_or(0);
