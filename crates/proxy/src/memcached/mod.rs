@@ -96,6 +96,9 @@ pub(crate) fn complete(
             let has_failed =
                 |reply: &&[u8]| string(reply).is_none_or(|response| is_failure(response, out.protocol));
             let reply = replies().find(has_failed).unwrap_or(first);
+            if string(reply) == Some(b"RESET\r\n") {
+                crate::redis::reports::reset_counters(&backend.shared);
+            }
             write_memcached(out, reply);
         }
         Completion::AllShards(_) => {}

@@ -1,30 +1,27 @@
-//! Merges the responses of all shards to `stats`: amounts are summed, and other values are the first shard's.
+//! Merges the responses of all shards to `stats`.
+
+use std::sync::atomic::Ordering;
 
 use pycluster_resp::memcached_binary::{HEADER_BYTES, Response};
-use pycluster_resp::{Protocol, Reply, parse_u64};
+use pycluster_resp::{Protocol, Reply};
 
 use crate::backend::Backend;
+use crate::redis::reports::fields::{self, Fields, Rule};
 
-/// The statistics of `stats` that are amounts, by a part of their name. Slab classes have a prefix such as `1:`.
-const AMOUNTS: [&str; 17] = [
-    "cmd_",
-    "_hits",
-    "_misses",
-    "_badval",
-    "store_",
-    "auth_",
-    "bytes",
-    "_items",
-    "evict",
-    "expired",
-    "reclaimed",
-    ":number",
-    "mem_requested",
-    "_chunks",
-    "total_pages",
-    "total_malloced",
-    "outofmemory",
-];
+/// Returns the rule for a statistic. Those that are not listed are amounts or text.
+fn rule_of(name: &str) -> Rule {
+    match name {
+        "time" | "version" | "pointer_size" | "accepting_conns" | "threads" | "num_threads" => Rule::First,
+        "udpport" | "inter" | "verbosity" | "tcp_backlog" | "item_size_max" => Rule::First,
+        "uptime" | "max_connections" | "maxconns" => Rule::Min,
+        "limit_maxbytes" | "maxbytes" => Rule::SumOfLimits,
+        // Every shard runs each flush, and has the same slab class.
+        "cmd_flush" | "active_slabs" => Rule::Max,
+        "1:chunk_size" => Rule::MeanBy("1:used_chunks"),
+        "1:chunks_per_page" => Rule::MeanBy("1:total_pages"),
+        _ => Rule::Sum,
+    }
+}
 
 /// Writes the merged statistics. Returns false if no shard has reported any.
 pub(super) fn write_merged<'a>(
@@ -33,32 +30,28 @@ pub(super) fn write_merged<'a>(
     out: &mut Reply,
 ) -> bool {
     let is_binary = out.protocol == Protocol::MemcachedBinary;
-    let mut merged: Vec<(&[u8], Vec<u8>)> = Vec::new();
-    for (name, value) in
-        responses.flat_map(|response| if is_binary { parse_binary(response) } else { parse_text(response) })
-    {
-        let is_amount =
-            std::str::from_utf8(name).is_ok_and(|name| AMOUNTS.iter().any(|part| name.contains(part)));
-        match merged.iter_mut().find(|stat| stat.0 == name) {
-            None => merged.push((name, value.to_vec())),
-            Some((_, total)) => {
-                if let Some((sum, value)) = parse_u64(total).zip(parse_u64(value)).filter(|_| is_amount) {
-                    *total = sum.saturating_add(value).to_string().into_bytes();
-                }
-            }
-        }
-    }
-    for (name, value) in &mut merged {
-        match *name {
-            b"pid" => *value = std::process::id().to_string().into_bytes(),
-            b"tcpport" => *value = backend.options.port.to_string().into_bytes(),
-            b"curr_connections" => *value = backend.shared.connected_clients().to_string().into_bytes(),
-            _ => {}
-        }
+    let parse = if is_binary { parse_binary } else { parse_text };
+    let shards: Vec<_> = responses.map(|response| decode(parse(response))).collect();
+    let (merged, shared) = (fields::merge(&shards, &rule_of), &backend.shared);
+    for (name, value) in &merged {
+        let own_value = match name.as_str() {
+            "pid" => Some(std::process::id().into()),
+            "tcpport" => Some(backend.options.port.into()),
+            // The nodes' connections are the proxy's links.
+            "curr_connections" | "connection_structures" => Some(shared.connected_clients()),
+            "total_connections" => Some(shared.connections_received.load(Ordering::Relaxed)),
+            "rejected_connections" => value
+                .parse()
+                .ok()
+                .map(|count: u64| count + shared.connections_rejected.load(Ordering::Relaxed)),
+            _ => None,
+        };
+        let value = own_value.map_or_else(|| value.clone(), |number: u64| number.to_string());
+        let (name, value) = (name.as_bytes(), value.as_bytes());
         if is_binary {
             Response { key: name, value, ..Response::default() }.write(out);
         } else {
-            out.raw(&[b"STAT ", *name, b" ", value, b"\r\n"].concat());
+            out.raw(&[b"STAT ", name, b" ", value, b"\r\n"].concat());
         }
     }
     match (merged.is_empty(), is_binary) {
@@ -67,6 +60,13 @@ pub(super) fn write_merged<'a>(
         (false, false) => out.raw(super::END),
     }
     true
+}
+
+fn decode<'a>(stats: Vec<(&'a [u8], &'a [u8])>) -> Fields<'a> {
+    stats
+        .into_iter()
+        .filter_map(|(name, value)| str::from_utf8(name).ok().zip(str::from_utf8(value).ok()))
+        .collect()
 }
 
 fn parse_text(response: &[u8]) -> Vec<(&[u8], &[u8])> {

@@ -10,6 +10,7 @@ use pycluster_resp::slot::{SlotIndex, key_slot};
 
 use super::keyed::{check_for_queue, kind_of, remember_script};
 use super::merge::{self, Merge};
+use super::reports::command_log;
 use super::{Completion, blocking, pubsub, search, session, transaction, unsupported};
 use crate::backend::{Backend, Lane, ScriptCache};
 use crate::cache_port::refuse;
@@ -95,6 +96,13 @@ fn route(
         "dbsize" => push_for_keyspace(client, backend, spec, args, Merge::Sum),
         "flushdb" | "flushall" => push_for_keyspace(client, backend, spec, args, Merge::AllSucceeded),
         "info" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::for_info(args)),
+        "lastsave" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::Minimum),
+        "slowlog|get" | "slowlog|len" | "commandlog|get" | "commandlog|len" => {
+            command_log::push(client, backend, spec, args)
+        }
+        // The nodes count the same kinds of event.
+        "latency|reset" => push_to(client, &backend.routes.all_nodes(), spec, args, Merge::Maximum),
+        "config|resetstat" => push_to(client, &backend.routes.all_nodes(), spec, args, Merge::StatsReset),
         // The proxy loads a script wherever it is used, so a shard that is down must not fail these commands.
         "script|load" | "script|exists" => {
             check_for_queue(client, backend, spec, args)?;
@@ -132,7 +140,7 @@ fn route(
 pub(super) fn is_stateless(spec: &CommandSpec) -> bool {
     let (container, name) = spec.name.split_once('|').unwrap_or((spec.name, ""));
     match container {
-        "ping" | "echo" | "time" | "lastsave" | "lolwut" | "role" | "command" | "module" => true,
+        "ping" | "echo" | "time" | "lolwut" | "role" | "command" | "module" => true,
         "cluster" => false,
         _ if name == "help" => true,
         "acl" => matches!(name, "cat" | "dryrun" | "genpass" | "getuser" | "list" | "users" | "whoami"),
@@ -140,9 +148,22 @@ pub(super) fn is_stateless(spec: &CommandSpec) -> bool {
     }
 }
 
-/// Returns whether a command's request policy sends it to all shards or to all nodes.
+/// Returns whether a command concerns all shards or all nodes. Most such commands have a request policy.
 pub(super) fn covers_all_shards(spec: &CommandSpec) -> bool {
-    spec.tips.iter().any(|tip| matches!(*tip, "request_policy:all_shards" | "request_policy:all_nodes"))
+    spec.name == "lastsave"
+        || spec
+            .tips
+            .iter()
+            .any(|tip| matches!(*tip, "request_policy:all_shards" | "request_policy:all_nodes"))
+}
+
+/// Returns whether every primary runs a command once for each call at the port.
+pub(super) fn fans_out(spec: &CommandSpec) -> bool {
+    match spec.name {
+        "pubsub|shardchannels" | "pubsub|shardnumsub" | "sentinel|ckquorum" => true,
+        "acl|setuser" => false,
+        _ => covers_all_shards(spec) && spec.group != Group::Connection,
+    }
 }
 
 /// Returns whether a node replies to a command only after it has committed a change to the cluster map.

@@ -6,7 +6,7 @@ use pycluster_protocol::CommandSpec;
 use pycluster_resp::frames::{elements, error_text, integer, is_null, string};
 use pycluster_resp::{Args, Reply};
 
-use super::info;
+use super::reports::{command_log, info, reset_counters};
 use crate::backend::Backend;
 use crate::cache_port;
 use crate::client::{Client, NOT_EXECUTED};
@@ -34,6 +34,10 @@ pub(crate) enum Merge {
         has_proxy_section: bool,
         needs_sums: bool,
     },
+    /// GET or LEN of SLOWLOG or COMMANDLOG.
+    CommandLog(command_log::Query),
+    /// CONFIG RESETSTAT, which also resets the proxy's counters.
+    StatsReset,
     /// CONFIG GET, with the number of this port instead of the node's.
     Settings,
     /// A cache port handles the replies itself. Never used within a transaction.
@@ -60,7 +64,7 @@ impl Merge {
         };
         Self::Info {
             has_proxy_section: args.len() == 1 || args.iter_from(1).any(is_included),
-            needs_sums: args.iter_from(1).any(info::is_summed),
+            needs_sums: args.iter_from(1).any(info::needs_all_shards),
         }
     }
 
@@ -88,7 +92,9 @@ impl Merge {
         let succeeded = || replies.iter().copied().filter(|reply| error_text(reply).is_none());
         let tolerates_errors = matches!(self, Self::OneSucceeded | Self::Info { needs_sums: false, .. })
             && succeeded().next().is_some();
-        if !tolerates_errors && Self::write_error(replies, out) {
+        let own_replies =
+            if let Self::CommandLog(query) = self { query.own_replies(replies) } else { replies };
+        if !tolerates_errors && Self::write_error(own_replies, out) {
             return;
         }
         let Some(first) = succeeded().next() else {
@@ -125,6 +131,11 @@ impl Merge {
             }
             Self::Info { has_proxy_section, .. } => {
                 out.verbatim(&info::merge(replies, backend, *has_proxy_section))
+            }
+            Self::CommandLog(query) => query.write(replies, backend.options.commands.registry, out),
+            Self::StatsReset => {
+                reset_counters(&backend.shared);
+                out.raw(first);
             }
             Self::Settings => write_settings(first, backend.options.port, out),
         }

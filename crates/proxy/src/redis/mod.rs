@@ -3,12 +3,12 @@
 mod blocking;
 mod client_list;
 mod forward;
-mod info;
 mod keyed;
 mod keyless;
 mod merge;
 mod permissions;
 mod pubsub;
+pub(crate) mod reports;
 mod resubscribe;
 mod search;
 mod session;

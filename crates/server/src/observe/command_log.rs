@@ -48,6 +48,8 @@ impl LogKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
     pub id: u64,
+    /// The ID that a proxy gets: the Unix time in microseconds, made unique. It orders the entries of all shards.
+    pub cluster_id: i64,
     pub unix_s: i64,
     /// Microseconds or bytes, depending on the [`LogKind`].
     pub value: u64,
@@ -61,6 +63,7 @@ pub struct LogEntry {
 pub struct CommandLog {
     entries: VecDeque<LogEntry>,
     next_id: u64,
+    last_cluster_id: i64,
 }
 
 impl CommandLog {
@@ -68,15 +71,17 @@ impl CommandLog {
     pub fn push(
         &mut self,
         max_len: i64,
-        unix_s: i64,
+        unix_us: i64,
         value: u64,
         session: &Session,
         (registry, spec): (&Registry, &CommandSpec),
         args: Args<'_>,
     ) {
+        self.last_cluster_id = unix_us.max(self.last_cluster_id + 1);
         self.entries.push_front(LogEntry {
             id: self.next_id,
-            unix_s,
+            cluster_id: self.last_cluster_id,
+            unix_s: unix_us / 1_000_000,
             value,
             args: loggable_args(registry, spec, args),
             address: session.address.clone(),

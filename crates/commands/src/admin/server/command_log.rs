@@ -2,6 +2,7 @@
 
 use pycluster_protocol::{CommandError, Flags, Group};
 use pycluster_resp::parse_i64;
+use pycluster_server::clients::SessionFlags;
 use pycluster_server::observe::LogKind;
 
 use crate::call::{Call, CommandResult};
@@ -74,10 +75,11 @@ fn parse_log_kind(call: &Call<'_>, index: usize) -> Result<LogKind, CommandError
 
 fn reply_entries(call: &mut Call<'_>, kind: LogKind, count: usize) {
     let log = call.server.monitoring.command_logs.get(kind);
+    let is_merged = call.server.identity.cluster && call.session.flags.contains(SessionFlags::PROXY_LINK);
     call.reply.array(log.len().min(count));
     for entry in log.entries().take(count) {
         call.reply.array(6);
-        call.reply.integer(entry.id as i64);
+        call.reply.integer(if is_merged { entry.cluster_id } else { entry.id as i64 });
         call.reply.integer(entry.unix_s);
         call.reply.integer(entry.value as i64);
         call.reply.array(entry.args.len());

@@ -68,7 +68,6 @@ fn inspect_command(server: &mut Server, session: &Session, command: &FinishedCom
     if command.spec.flags.contains(Flags::SKIP_COMMANDLOG) {
         return;
     }
-    let unix_s = server.now.unix_ms() / 1_000;
     let may_be_large = command.args.may_reach_size(server.config.large_request_log.threshold as u64);
     let values = [
         (LogKind::Slow, us),
@@ -81,7 +80,7 @@ fn inspect_command(server: &mut Server, session: &Session, command: &FinishedCom
             let log = server.monitoring.command_logs.get_mut(kind);
             log.push(
                 limits.max_len,
-                unix_s,
+                server.now.unix_us,
                 value,
                 session,
                 (server.commands.registry, command.spec),
