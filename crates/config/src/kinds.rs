@@ -80,6 +80,12 @@ impl Kind {
     /// The reason the value is invalid, worded as in Redis.
     pub(crate) fn set(&self, name: &'static str, config: &mut Config, value: &str) -> Result<(), Reason> {
         match self {
+            // Redis's error for an overflow, which CONFIG SET must keep, would not name the limit on databases.
+            Self::Integer { field, min, max, .. } if name.ends_with("databases") => {
+                let saturated =
+                    pycluster_resp::parse_saturating(value.as_bytes()).map(|number| number.to_string());
+                *field(config) = parse_in_range(saturated.as_deref().unwrap_or(value), *min, *max)?
+            }
             Self::Integer { field, min, max, .. } => *field(config) = parse_in_range(value, *min, *max)?,
             Self::Memory { field, min, max, .. } => {
                 *field(config) = parse_memory_in_range(value, *min, *max)?

@@ -29,7 +29,7 @@ pub use inline::split_args;
 pub use memcached::{
     KEY_BYTES_MAX, NOT_A_NUMBER_ERROR, TOO_LARGE_ERROR, advance_parser as advance_memcached, parse_u64,
 };
-pub use number::{parse_i64, push_i64};
+pub use number::{parse_i64, parse_saturating, push_i64};
 pub use parser::{Parser, Progress, RequestLimits};
 pub use protocol_error::ProtocolError;
 pub use push::Push;

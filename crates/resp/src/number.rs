@@ -25,6 +25,12 @@ pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 
+/// Like [`parse_i64`], but a larger number becomes `i64::MAX`, so that the caller's range check can name its limit.
+pub fn parse_saturating(bytes: &[u8]) -> Option<i64> {
+    let is_number = || matches!(bytes, [b'1'..=b'9', ..]) && bytes.iter().all(u8::is_ascii_digit);
+    parse_i64(bytes).or_else(|| is_number().then_some(i64::MAX))
+}
+
 /// Appends a decimal integer.
 #[inline]
 pub fn push_i64(out: &mut Vec<u8>, value: i64) {

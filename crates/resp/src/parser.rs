@@ -5,8 +5,8 @@ use super::discard::Discarder;
 use super::inline::split_args;
 use super::length::{LINE_BYTES_MAX, SHORT_LENGTH_MAX, parse_short_length, read_length, reject_bulk_header};
 use super::protocol_error::{
-    BULK_COUNT_TOO_LONG_ERROR, INLINE_TOO_LONG_ERROR, INVALID_CRLF_ERROR, MULTIBULK_COUNT_TOO_LONG_ERROR,
-    ProtocolError,
+    BULK_COUNT_TOO_LONG_ERROR, BULK_LENGTH_ERROR, INLINE_TOO_LONG_ERROR, INVALID_CRLF_ERROR,
+    MULTIBULK_COUNT_TOO_LONG_ERROR, ProtocolError,
 };
 
 /// Redis's default maximum bulk string length (`proto-max-bulk-len`).
@@ -85,6 +85,7 @@ pub struct Parser {
     declared_bytes: u64,
     /// Set while the rest of an oversized command is being discarded.
     discarder: Option<Box<Discarder>>,
+    has_refused_bulk: bool,
 }
 
 impl Parser {
@@ -99,7 +100,15 @@ impl Parser {
         {
             return Ok(Progress::Complete { consumed });
         }
-        self.advance_incrementally(bytes, limits)
+        self.advance_incrementally(bytes, limits).inspect_err(|error| {
+            self.has_refused_bulk = !limits.unauthenticated && *error == BULK_LENGTH_ERROR
+        })
+    }
+
+    /// Returns whether the length of an authenticated client's argument was refused. Such a client sends the whole
+    /// argument before it reads the error, so closing the connection would show it only a reset.
+    pub fn has_refused_bulk(&self) -> bool {
+        self.has_refused_bulk
     }
 
     #[inline(never)]
@@ -411,7 +420,7 @@ fn parse_bulk_header(
     let length = length
         .and_then(|length| u64::try_from(length).ok())
         .filter(|length| *length <= limits.bulk_bytes_max)
-        .ok_or(ProtocolError::from_static("Protocol error: invalid bulk length"))?;
+        .ok_or(BULK_LENGTH_ERROR)?;
     if limits.unauthenticated && length > UNAUTHENTICATED_BULK_BYTES_MAX {
         return Err(ProtocolError::from_static("Protocol error: unauthenticated bulk length"));
     }

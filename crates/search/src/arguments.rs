@@ -1,5 +1,6 @@
 //! A reader for the arguments of a command.
 
+use std::num::IntErrorKind;
 use std::str::FromStr;
 
 use crate::error::excerpt;
@@ -39,7 +40,7 @@ impl<'a> Arguments<'a> {
     /// Consumes and parses the next argument, as a number or as a `String`.
     pub fn parse<T: FromStr>(&mut self, what: &str) -> Result<T> {
         let arg = self.bytes(what)?;
-        let value = str::from_utf8(arg).ok().and_then(|text| text.parse().ok());
+        let value = str::from_utf8(arg).ok().and_then(parse_saturating);
         value.ok_or_else(|| Error::invalid(format!("Bad argument for {what}: `{}`", excerpt(arg))))
     }
 
@@ -57,4 +58,10 @@ impl<'a> Arguments<'a> {
         let arg = self.0.first().copied().unwrap_or_default();
         Error::invalid(format!("Unknown or unsupported argument `{}`", excerpt(arg)))
     }
+}
+
+/// Parses `text`. A number above 64 bits becomes `u64::MAX`, so that the caller's range check can name its limit.
+pub(crate) fn parse_saturating<T: FromStr>(text: &str) -> Option<T> {
+    let overflows = || text.parse::<u64>().is_err_and(|error| *error.kind() == IntErrorKind::PosOverflow);
+    text.parse().ok().or_else(|| overflows().then(|| u64::MAX.to_string().parse().ok())?)
 }

@@ -1,4 +1,4 @@
-//! Delivers the last replies of clients that a planned step disconnects.
+//! Delivers the last replies of clients that a planned step or an oversized argument disconnects.
 //!
 //! The kernel resets a closed socket that has unread input or receives more, and a reset discards the output
 //! that is still in transit. Such a socket therefore lingers: its sending side is shut down, and its input is
@@ -23,6 +23,10 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum number of reads from one socket before other work continues.
 const DISCARDING_READS_MAX: usize = 64;
+/// The rest of an oversized argument is discarded until the client pauses for this long.
+const OVERSIZED_QUIET: Duration = Duration::from_secs(1);
+/// Lingering sockets do not count towards `maxclients`, so an oversized argument gets one only below this number.
+const OVERSIZED_SOCKETS_MAX: usize = 16;
 /// The output of these connections is a stream without a last reply.
 const STREAMING: SessionFlags = SessionFlags::REPLICA
     .union(SessionFlags::PRIMARY)
@@ -34,6 +38,8 @@ const STREAMING: SessionFlags = SessionFlags::REPLICA
 pub(super) struct LingeringSocket {
     socket: OwnedFd,
     deadline: Instant,
+    /// The time of the latest input, if the client is sending an oversized argument.
+    sending_at: Option<Instant>,
 }
 
 /// Ends a connection with a reset if its relay has half-closed it and has received all replies. A graceful close
@@ -51,7 +57,12 @@ impl Reactor {
     /// Keeps the socket of a client that is being closed open if closing it could discard replies.
     #[cold]
     pub(super) fn linger(&mut self, client: &Client) {
-        let is_at_risk = has_undelivered_output(&client.socket)
+        let is_sending = client.parser.has_refused_bulk();
+        if is_sending && self.lingering.len() >= OVERSIZED_SOCKETS_MAX {
+            return;
+        }
+        let is_at_risk = is_sending
+            || has_undelivered_output(&client.socket)
             || ioctl_fionread(&client.socket).is_ok_and(|count| count > 0);
         if is_at_risk
             && awaits_replies(client)
@@ -60,8 +71,22 @@ impl Reactor {
         {
             // The duplicate would keep the socket registered.
             self.poll.remove_before_close(&client.socket);
-            self.lingering.push(LingeringSocket { socket, deadline: Instant::now() + READ_TIMEOUT });
+            let now = Instant::now();
+            self.lingering.push(LingeringSocket {
+                socket,
+                deadline: now + READ_TIMEOUT,
+                sending_at: is_sending.then_some(now),
+            });
         }
+    }
+
+    /// Discards the input of clients that are sending an oversized argument. Returns false if there are none.
+    pub(super) fn discard_oversized_arguments(&mut self) -> bool {
+        let is_needed = self.lingering.iter().any(|socket| socket.sending_at.is_some());
+        if is_needed {
+            self.close_delivered_sockets();
+        }
+        is_needed
     }
 
     /// Discards the input of drained clients, which might otherwise block in a write and never read their
@@ -124,10 +149,16 @@ impl Reactor {
 
     fn close_delivered_sockets(&mut self) {
         let (now, buffer) = (Instant::now(), &mut self.read_buffer);
-        self.lingering.retain(|LingeringSocket { socket, deadline }| {
+        self.lingering.retain_mut(|LingeringSocket { socket, deadline, sending_at }| {
             let is_awaited = match discard_input(socket, buffer) {
-                Input::Arriving => true,
-                Input::Idle => has_undelivered_output(socket),
+                Input::Arriving => {
+                    *sending_at = sending_at.map(|_| now);
+                    true
+                }
+                Input::Idle => {
+                    *sending_at = sending_at.filter(|at| now < *at + OVERSIZED_QUIET);
+                    sending_at.is_some() || has_undelivered_output(&*socket)
+                }
                 // No more input can cause a reset, so the kernel delivers the rest by itself.
                 Input::Ended => false,
             };

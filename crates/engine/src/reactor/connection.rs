@@ -172,7 +172,7 @@ impl Reactor {
         self.close_cost += CLIENT_CLOSE_COST + client.close_cost();
         reset_if_closed_by_relay(&client);
         client.transport.close(&client.socket);
-        if client.session.flags.contains(SessionFlags::DRAINING) {
+        if client.session.flags.contains(SessionFlags::DRAINING) || client.parser.has_refused_bulk() {
             self.linger(&client);
         }
         core.server.cleanup_client(&mut client);

@@ -82,6 +82,9 @@ impl Reactor {
         self.resume_full_sync(core);
         self.settle_provisional(core);
         self.resume_listeners();
+        if self.discard_oversized_arguments() {
+            self.schedule_early_tick()?;
+        }
         // There may be many clients, so check them at most `hz` times per second even when ticks are faster.
         let now_us = core.server.now.monotonic_us;
         if now_us.saturating_sub(self.ticker.clients_checked_us) >= regular_ms * 900 {

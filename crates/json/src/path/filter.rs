@@ -11,7 +11,7 @@ use crate::{PathError, ValueRef};
 /// The size limits with which a regular expression is compiled, in turn. The first that suffices bounds the
 /// cost of matching, which the library does not report.
 const REGEX_BYTES_LIMITS: [usize; 4] = [1 << 9, 1 << 11, 1 << 13, 1 << 15];
-const REGEX_SOURCE_BYTES_MAX: usize = 4 << 10;
+pub(super) const REGEX_SOURCE_BYTES_MAX: usize = 4 << 10;
 /// The work of evaluating one term, in the units of `PathBudget`.
 const TERM_COST: usize = 32;
 

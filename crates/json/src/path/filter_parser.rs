@@ -1,6 +1,6 @@
 //! Parses filter expressions, such as `@.price < 10 && @.name =~ "^a"`.
 
-use super::filter::{Comparison, Filter, Operand, Pattern};
+use super::filter::{Comparison, Filter, Operand, Pattern, REGEX_SOURCE_BYTES_MAX};
 use super::parser::{Parsed, Parser, quoted};
 use crate::{Normalizer, ValueRef};
 
@@ -80,7 +80,11 @@ impl Parser<'_> {
         if self.regex_count > REGEX_COUNT_MAX {
             return self.fail("the path has more than 32 regular expressions");
         }
-        match ValueRef::from_normalized(text).as_str().and_then(|source| Pattern::compile(&source)) {
+        let source = ValueRef::from_normalized(text).as_str();
+        if source.as_ref().is_some_and(|source| source.len() > REGEX_SOURCE_BYTES_MAX) {
+            return self.fail("the regular expression is longer than 4 KiB");
+        }
+        match source.and_then(|source| Pattern::compile(&source)) {
             Some(pattern) => Ok(Filter::Matches(left, pattern)),
             None => self.fail("the regular expression is invalid or too large"),
         }

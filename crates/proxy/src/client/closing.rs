@@ -18,6 +18,9 @@ const QUIET_US: u64 = 100_000;
 /// How long a draining proxy runs further requests of a client that is in a pipeline or a transaction.
 const DRAIN_GRACE_US: u64 = 1_000_000;
 const LINGER_US_MAX: u64 = 10_000_000;
+/// The rest of an oversized argument is discarded until the client pauses for this long, or until the timeout.
+const OVERSIZED_QUIET_US: u64 = 1_000_000;
+const OVERSIZED_TIMEOUT_US: u64 = 60_000_000;
 
 impl Client {
     /// Stops parsing the client's requests at the next good opportunity. The drain began at `since_us`.
@@ -101,6 +104,10 @@ impl Client {
             self.connection.half_close();
             now_us
         });
+        if self.parser.has_refused_bulk() {
+            return (is_delivered && now_us > self.active_us + OVERSIZED_QUIET_US)
+                || now_us > since_us + OVERSIZED_TIMEOUT_US;
+        }
         // A client that is still sending gets time to notice the EOF, because some systems discard even
         // acknowledged data on a reset.
         (is_delivered && now_us > since_us.min(self.active_us) + QUIET_US)

@@ -256,9 +256,9 @@ impl Definition {
                 return Err(Error::invalid(format!("Schema is limited to {FIELDS_MAX} fields")));
             }
             self.fields.push(field);
-        }
-        if self.text_fields().count() > TEXT_FIELDS_MAX {
-            return Err(Error::invalid(format!("Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")));
+            if self.text_fields().count() > TEXT_FIELDS_MAX {
+                return Err(Error::invalid(format!("Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")));
+            }
         }
         Ok(())
     }
@@ -270,11 +270,11 @@ impl Definition {
 }
 
 fn bounded_list<'a>(args: &mut Arguments<'a>, what: &str, count_max: usize) -> Result<&'a [&'a [u8]]> {
-    let list = args.counted(what)?;
-    if list.len() > count_max {
+    let mut lookahead = *args;
+    if lookahead.parse::<usize>(what)? > count_max {
         return Err(Error::invalid(format!("{what} is limited to {count_max} arguments")));
     }
-    Ok(list)
+    args.counted(what)
 }
 
 fn check_size(args: &[&[u8]]) -> Result<()> {

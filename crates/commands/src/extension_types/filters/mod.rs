@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 use pycluster_store::extension_types::filters::{Stored, StoredLayout};
 
 use pycluster_protocol::{Category, CommandError, Flags, Group, KeyFlags, KeySpec};
-use pycluster_resp::{Reply, parse_i64};
+use pycluster_resp::{Reply, parse_saturating};
 use pycluster_server::observe::process::system_memory_bytes;
 use pycluster_store::keyspace::{ExtensionRef, HashedKey, Keys, NewExpiry};
 
@@ -30,7 +30,7 @@ const INCOMPLETE: CommandError = CommandError::from_static(
     "ERR the filter is only partly loaded: send its remaining chunks with LOADCHUNK, or delete it",
 );
 const TOO_LARGE: CommandError = CommandError::from_static(
-    "ERR could not create filter: it exceeds the size limit or the memory of the machine",
+    "ERR could not create filter: it exceeds the size limit of 8 GiB or the memory of the machine",
 );
 
 /// The properties that differ between the two kinds of filter.
@@ -159,7 +159,7 @@ fn option_value<'a>(call: &Call<'a>, index: &mut usize) -> Result<&'a [u8], Comm
 
 /// Parses the integer parameter `name`, which must be in `range`.
 fn parse_in_range(text: &[u8], name: &str, range: RangeInclusive<i64>) -> Result<i64, CommandError> {
-    let value = parse_i64(text).ok_or_else(|| CommandError::new(format!("ERR bad {name}")))?;
+    let value = parse_saturating(text).ok_or_else(|| CommandError::new(format!("ERR bad {name}")))?;
     if range.contains(&value) {
         return Ok(value);
     }

@@ -11,7 +11,7 @@ use pycluster_store::extension_types::count_min::TYPE;
 
 use super::storage::{self, Sketch};
 use super::{
-    FAST_READ, FAST_WRITE, INSERT_KEYS, MERGE_KEYS, UPDATE_KEYS, parse_unsigned, read_command,
+    FAST_READ, FAST_WRITE, INSERT_KEYS, MERGE_KEYS, UPDATE_KEYS, parse_size, parse_unsigned, read_command,
     source_indexes, write_command, write_info_fields,
 };
 use crate::Command;
@@ -31,12 +31,11 @@ impl Sketch for CountMinSketch {
 
 /// CMS.INITBYDIM key width depth
 fn initbydim(call: &mut Call<'_>) -> CommandResult {
-    let [width, depth] = [2, 3].map(|index| parse_unsigned(call.args.get(index)).unwrap_or(0));
+    let [width, depth] = [2, 3].map(|index| parse_size(call.args.get(index)));
     let grid = Grid::new(width, depth).map_err(|error| match error {
+        GridError::Width if width > 0 => storage::TOO_LARGE,
         GridError::Width => CommandError::from_static("CMS: invalid width"),
-        GridError::Depth if depth > DEPTH_MAX => {
-            CommandError::new(format!("CMS: invalid depth, the limit is {DEPTH_MAX}"))
-        }
+        GridError::Depth if depth > DEPTH_MAX => depth_limit_error(),
         GridError::Depth => CommandError::from_static("CMS: invalid depth"),
     })?;
     create(call, "cms.initbydim", grid)
@@ -45,11 +44,18 @@ fn initbydim(call: &mut Call<'_>) -> CommandResult {
 /// CMS.INITBYPROB key error probability
 fn initbyprob(call: &mut Call<'_>) -> CommandResult {
     let [error, probability] = [2, 3].map(|index| parse_double(call.args.get(index)).unwrap_or(0.0));
-    let grid = grid_for_error(error, probability).map_err(|error| match error {
+    let is_fraction = |value: f64| value > 0.0 && value < 1.0;
+    let grid = grid_for_error(error, probability).map_err(|dimension| match dimension {
+        GridError::Width if is_fraction(error) => storage::TOO_LARGE,
+        GridError::Depth if is_fraction(probability) => depth_limit_error(),
         GridError::Width => CommandError::from_static("CMS: invalid overestimation value"),
         GridError::Depth => CommandError::from_static("CMS: invalid prob value"),
     })?;
     create(call, "cms.initbyprob", grid)
+}
+
+fn depth_limit_error() -> CommandError {
+    CommandError::new(format!("CMS: invalid depth, the limit is {DEPTH_MAX}"))
 }
 
 fn create(call: &mut Call<'_>, event: &'static str, grid: Grid) -> CommandResult {

@@ -11,7 +11,7 @@ pub(crate) mod top_k;
 use std::ops::Range;
 
 use pycluster_protocol::{Category, Flags, Group, KeyFlags, KeySpec};
-use pycluster_resp::{Reply, parse_i64};
+use pycluster_resp::{Reply, parse_i64, parse_saturating};
 
 use crate::Command;
 use crate::call::{Call, CommandResult};
@@ -48,6 +48,11 @@ const fn write_command(name: &'static str, arity: i32, category: Category, handl
 #[inline]
 fn parse_unsigned(text: &[u8]) -> Option<u64> {
     parse_i64(text).and_then(|value| u64::try_from(value).ok())
+}
+
+/// Parses a size of a new sketch. Invalid text becomes 0, which no size can be.
+fn parse_size(text: &[u8]) -> u64 {
+    parse_saturating(text).and_then(|value| u64::try_from(value).ok()).unwrap_or(0)
 }
 
 /// Returns the argument indexes of a merge's source keys, or `None` if `numkeys` is not a positive integer or

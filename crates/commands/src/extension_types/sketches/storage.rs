@@ -10,7 +10,7 @@ use crate::call::{Call, CommandResult};
 /// The maximum size of a new sketch. MIGRATE sends a sketch as one RESTORE, which must fit into the default
 /// `proto-max-bulk-len`.
 const NEW_SKETCH_BYTES_MAX: usize = 256 << 20;
-const TOO_LARGE: CommandError =
+pub(super) const TOO_LARGE: CommandError =
     CommandError::from_static("ERR the sketch would exceed 256 MiB; reduce its width or depth");
 
 /// A sketch type, with Redis's errors for its keys.
@@ -33,11 +33,11 @@ pub(super) fn create<T: Sketch>(
     if call.keys.read_for_write(&key).is_some() {
         return Err(T::EXISTING_KEY);
     }
-    call.check_allocation(bytes as u64, bytes as u64)?;
     // A replayed command can recreate a larger sketch that was loaded from Redis.
     if bytes > NEW_SKETCH_BYTES_MAX && !call.keys.is_replaying() {
         return Err(TOO_LARGE);
     }
+    call.check_allocation(bytes as u64, bytes as u64)?;
     call.keys.set_extension(&key, new(), NewExpiry::None);
     call.record_change(EventClass::MODULE, event, &key);
     call.reply.ok();

@@ -10,7 +10,7 @@ use pycluster_store::extension_types::top_k::TYPE;
 
 use super::storage::{self, Sketch};
 use super::{
-    FAST_READ, FAST_WRITE, INSERT_KEYS, UPDATE_KEYS, parse_unsigned, read_command, write_command,
+    FAST_READ, FAST_WRITE, INSERT_KEYS, UPDATE_KEYS, parse_size, parse_unsigned, read_command, write_command,
     write_info_fields,
 };
 use crate::Command;
@@ -37,13 +37,14 @@ impl Sketch for TopK {
 
 /// TOPK.RESERVE key topk [width depth decay]
 fn reserve(call: &mut Call<'_>) -> CommandResult {
-    let integer = |index| parse_unsigned(call.args.get(index)).unwrap_or(0);
+    let integer = |index| parse_size(call.args.get(index));
     let (width, depth, decay) = match call.args.len() {
         3 => (DEFAULT_WIDTH, DEFAULT_DEPTH, DEFAULT_DECAY),
         6 => (integer(3), integer(4), parse_double(call.args.get(5)).unwrap_or(0.0)),
         _ => return Err(CommandError::wrong_arity(call.spec.name)),
     };
     let grid = Grid::new(width, depth).map_err(|error| match error {
+        GridError::Width if width > 0 => storage::TOO_LARGE,
         GridError::Width => CommandError::from_static("TopK: invalid width"),
         GridError::Depth if depth > DEPTH_MAX => {
             CommandError::new(format!("TopK: invalid depth, the limit is {DEPTH_MAX}"))

@@ -1,7 +1,7 @@
 //! Parses the vectors and the numeric options of VADD and VSIM.
 
 use pycluster_protocol::CommandError;
-use pycluster_resp::{parse_i64, parse_score};
+use pycluster_resp::{parse_i64, parse_saturating, parse_score};
 use pycluster_vector::set::{DIMENSIONS_MAX, Projection};
 
 use crate::call::Call;
@@ -24,7 +24,9 @@ fn vector_error(call: &Call<'_>, index: usize) -> CommandError {
         && if call.is_keyword(index, "FP32") {
             call.args.get(index + 1).len() > DIMENSIONS_MAX * size_of::<f32>()
         } else {
-            parse_in_range(call.args.get(index + 1), DIMENSIONS_MAX + 1, call.args.len()).is_some()
+            call.is_keyword(index, "VALUES")
+                && parse_saturating(call.args.get(index + 1))
+                    .is_some_and(|count| count > DIMENSIONS_MAX as i64)
         };
     if is_too_long {
         CommandError::new(format!(

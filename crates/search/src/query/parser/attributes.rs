@@ -23,7 +23,7 @@ impl Attribute<'_> {
 
     /// Parses the value, which `is_valid` must accept.
     pub(super) fn parse<T: FromStr>(&self, is_valid: impl Fn(&T) -> bool) -> Result<T> {
-        let value = str::from_utf8(&self.value).ok().and_then(|text| text.parse().ok());
+        let value = str::from_utf8(&self.value).ok().and_then(crate::arguments::parse_saturating);
         value.filter(is_valid).ok_or_else(|| self.invalid_value())
     }
 

@@ -58,7 +58,14 @@ impl<'a> Parser<'a> {
             }
             clause.distance_name = Some(attribute.value.to_vec());
         } else if attribute.is("EF_RUNTIME") || attribute.is("SEARCH_WINDOW_SIZE") {
-            clause.ef = Some(attribute.parse(|ef| (1..=EF_RUNTIME_MAX).contains(ef))?);
+            let ef = attribute.parse(|ef: &usize| *ef > 0)?;
+            if ef > EF_RUNTIME_MAX {
+                return Err(Error::invalid(format!(
+                    "{}: the limit is {EF_RUNTIME_MAX}",
+                    attribute.invalid_value()
+                )));
+            }
+            clause.ef = Some(ef);
         } else if attribute.is("EPSILON") {
             clause.epsilon = Some(attribute.parse(|epsilon| (0.0..f64::INFINITY).contains(epsilon))?);
         } else if attribute.is("HYBRID_POLICY") {

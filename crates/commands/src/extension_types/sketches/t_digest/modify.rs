@@ -2,7 +2,7 @@
 
 use pycluster_config::EventClass;
 use pycluster_protocol::{Category, CommandError, Flags, KeyFlags, KeySpec};
-use pycluster_resp::{parse_double, parse_i64};
+use pycluster_resp::{parse_double, parse_saturating};
 use pycluster_sketch::t_digest::{COMPRESSION_MAX, Centroid, Compression, LimitError, TDigest};
 use pycluster_store::keyspace::NewExpiry;
 
@@ -93,7 +93,7 @@ impl MergeOptions {
 }
 
 fn parse_compression(text: &[u8]) -> Result<Compression, CommandError> {
-    let value = parse_i64(text).ok_or_else(|| error("error parsing compression parameter"))?;
+    let value = parse_saturating(text).ok_or_else(|| error("error parsing compression parameter"))?;
     u64::try_from(value).ok().and_then(Compression::new).ok_or_else(|| {
         error(&format!("compression parameter needs to be a positive integer of at most {COMPRESSION_MAX}"))
     })
