@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Mapping
 from pathlib import Path
 from typing import Any
 
+from pycluster.cluster.map.setting_limits import RESTORED_BYTES_MAX, Usage, limit_problem
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.node.settings.entries import EarlyChange, NodeEntries, rules_of
@@ -70,7 +71,8 @@ class PortChangeCommands:
             name for name, before, after in changes if before == after == self._entries.current(name)
         ]
         request = {"t": "SetPortSettings", "given": given, "unchanged": unchanged, "is_forced": is_forced}
-        return self._commit("CONFIG SET", request, self._entries.early_changes(changes), OK)
+        early = self._entries.early_changes(changes)
+        return self._commit("CONFIG SET", request, early, OK, size_bytes=sum(map(len, args)))
 
     def set_user(self, call: CommandCall) -> Awaitable[CommandReply]:
         """The arguments are the name, whether the user exists, its ACL file lines before and after the
@@ -79,9 +81,10 @@ class PortChangeCommands:
         name, exists, before, after, *rules = call.arguments
         user = {"name": name, "exists": exists == _TRUE, "before": before, "after": after, "rules": rules}
         change = EarlyChange(_entry_name(name), rules_of(before) if exists == _TRUE else "", rules_of(after))
-        return self._commit(
-            "ACL SETUSER", {"t": "SetUser", **user}, self._entries.early_changes([change]), OK
-        )
+        # Revocations may take a user beyond the limit, but not beyond what a backup can restore.
+        size_bytes = len(after) if len(after) > RESTORED_BYTES_MAX else sum(map(len, (name, *rules)))
+        early = self._entries.early_changes([change])
+        return self._commit("ACL SETUSER", {"t": "SetUser", **user}, early, OK, size_bytes=size_bytes)
 
     def delete_users(self, call: CommandCall) -> Awaitable[CommandReply]:
         """The arguments are pairs of a name and whether that user exists."""
@@ -94,10 +97,22 @@ class PortChangeCommands:
         return self._commit("ACL DELUSER", request, early, len(existing))
 
     async def _commit(
-        self, command: str, request: Mapping[str, object], early: list[EarlyChange], result: CommandReply
+        self,
+        command: str,
+        request: Mapping[str, object],
+        early: list[EarlyChange],
+        result: CommandReply,
+        *,
+        size_bytes: int = 0,
     ) -> CommandReply:
-        """Return `result` once all nodes have the change. Roll `early` back if the commit fails."""
+        """Return `result` once all nodes have the change. Roll `early` back if the commit fails.
+
+        A change whose own `size_bytes` exceed the settings size limit is refused here, because its request
+        might not fit into a frame.
+        """
         try:
+            if problem := limit_problem(Usage(0, 0), Usage(0, size_bytes)):
+                raise RefusedError(problem)
             commit = await self._request(request)
         except RefusedError as exc:
             reason = _reason_of(exc)

@@ -183,7 +183,7 @@ def test_invalid_commands_change_nothing(wire):
         f"""
         CMS.INITBYDIM c 10 2 => -CMS: key already exists
         CMS.INITBYDIM new 0 2 => -CMS: invalid width
-        CMS.INITBYDIM new 4294967296 2 => -CMS: invalid width
+        CMS.INITBYDIM new 4294967296 2 => -ERR the sketch would exceed 256 MiB; reduce its width or depth
         CMS.INITBYDIM new 1 1025 => -CMS: invalid depth, the limit is 1024
         CMS.INITBYDIM new 4294967295 1024 => -ERR the sketch would exceed 256 MiB; reduce its width or depth
         CMS.INITBYPROB new 0 0.1 => -CMS: invalid overestimation value
@@ -254,7 +254,7 @@ def test_sketch_beyond_maxmemory_is_refused_without_eviction(node, wire):
         for command in (
             *(
                 "CMS.INITBYDIM new 10000000 5",
-                "CMS.INITBYPROB new 1e-9 1e-9",
+                "CMS.INITBYPROB new 1e-6 1e-9",
                 "TOPK.RESERVE new 5 5000000 5 0.9",
             ),
             *("TDIGEST.CREATE new COMPRESSION 1000000", "TDIGEST.MERGE new 1 t COMPRESSION 1000000"),
