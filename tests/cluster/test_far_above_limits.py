@@ -87,10 +87,10 @@ def test_many_text_fields_and_a_long_pattern_name_their_limits(client: redis.Red
 
 def test_client_that_sends_an_oversized_value_gets_the_error_instead_of_a_reset(client: redis.Redis) -> None:
     with pytest.raises(redis.ResponseError, match="invalid bulk length"):
-        client.set("key", bytes(240 * MIB))
+        client.set("key", bytes(100 * MIB))
 
 
-@pytest.mark.gate_cases("5")
+@pytest.mark.extended("each node parses megabytes of rules")
 @pytest.mark.parametrize("size_mib", [5, 20])
 def test_oversized_user_or_setting_names_the_size_limit(cluster: LocalCluster, size_mib: int) -> None:
     text, limit = "k" * size_mib * MIB, LIMITS["Users and settings"]

@@ -26,7 +26,7 @@ VADD square REDUCE 2 VALUES 2 1 5 a ; VSIM square ELE a WITHSCORES
 VADD e REDUCE 5 VALUES 2 1 2 a ; VADD e REDUCE 0 VALUES 2 1 2 a ; VADD e REDUCE x VALUES 2 1 2 a
 VADD e REDUCE 1 VALUES ; VADD e VALUES 0 a b ; VADD e VALUES 2 1 2 ; VADD e VALUES 2 1
 VADD e VALUES 2 1 x a ; VADD e VALUES 2 1 nan a ; VADD e FP32 abc a ; VADD e FP32 '' a ; VADD e FOO 1 1 a
-VADD e VALUES 9223372036854775807 1 a ; VADD e VALUES 1 1 a EF 0 ; VADD e VALUES 1 1 a EF 1000001
+VADD e VALUES 65536 1 a ; VADD e VALUES 1 1 a EF 0 ; VADD e VALUES 1 1 a EF 1000001
 VADD e VALUES 1 1 a EF ; VADD e VALUES 1 1 a M 3 ; VADD e VALUES 1 1 a M 4097 ; VADD e VALUES 1 1 a SETATTR
 VADD e VALUES 1 1 a foo ; EXISTS e ; VADD wide VALUES 1 1 a M 4096 EF 1000000 ; VINFO wide
 VADD e VALUES 1 1 a ; VADD e VALUES 1 1 a ; VADD e VALUES 1 1 b SETATTR nojson ; VADD e VALUES 1 2 b
@@ -152,6 +152,10 @@ def test_vlinks_has_the_same_bottom_layer(wires: tuple[Wire, Wire]) -> None:
         ((b"VADD", b"k", b"FP32", b"\xff" * 4, b"a"), b"ERR invalid vector specification"),
         (
             (b"VADD", b"k", b"FP32", bytes(4 * 65_537), b"a"),
+            b"ERR invalid vector specification, the limit is 65536 dimensions",
+        ),
+        (
+            (b"VADD", b"k", b"VALUES", b"9223372036854775807", b"1", b"a"),
             b"ERR invalid vector specification, the limit is 65536 dimensions",
         ),
         ((b"VADD", b"k", b"REDUCE", b"257", b"FP32", bytes(4 << 16), b"a"), b"ERR the projection is too"),

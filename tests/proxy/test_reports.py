@@ -97,17 +97,18 @@ def test_function_library_is_counted_once(client: Any) -> None:
     assert (info["number_of_libraries"], info["number_of_functions"]) == (1, 1)
 
 
-def test_failed_save_and_oldest_save_of_any_shard_show(cluster: ProxiedCluster, client: Any) -> None:
+def test_last_save_is_that_of_the_shard_that_saved_first(cluster: ProxiedCluster, client: Any) -> None:
+    first, second = cluster.primaries()
+    with connect(first.port) as newer, connect(second.port) as older:
+        wait_until(lambda: newer.save() and newer.lastsave() > older.lastsave(), "a newer save")
+        assert client.lastsave() == older.lastsave()
+        assert client.info()["rdb_last_save_time"] == older.info()["rdb_last_save_time"]
+
+
+def test_failed_save_of_any_shard_shows(cluster: ProxiedCluster, client: Any) -> None:
     for primary in cluster.primaries():
         with connect(primary.port) as node:
-            before = client.lastsave()
-            wait_until(
-                lambda node=node, before=before: node.save() and node.lastsave() > before, "a newer save"
-            )
-            with connect(next(each.port for each in cluster.primaries() if each != primary)) as other:
-                oldest = min(node.lastsave(), other.lastsave())
-            assert client.lastsave() == client.info("persistence")["rdb_last_save_time"] == oldest
-
+            node.save()
             file = Path(node.config_get("dir")["dir"], node.config_get("dbfilename")["dbfilename"])
             file.unlink()
             (file / "obstacle").mkdir(parents=True)

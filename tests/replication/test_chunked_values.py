@@ -34,6 +34,7 @@ def test_replica_at_the_end_of_a_chain_gets_restored_keys(start: StartPeer, kind
     assert (full_syncs(primary), full_syncs(first), full_syncs(second)) == (1, 1, 3)
 
 
+@pytest.mark.extended("test_replica_at_the_end_of_a_chain_gets_restored_keys")
 def test_partial_resync_is_refused_only_across_a_restored_key(start: StartPeer, proxy: TcpProxy) -> None:
     primary, replica = start(), start("valkey")
     proxy.target_port = primary.port
@@ -51,11 +52,10 @@ def test_partial_resync_is_refused_only_across_a_restored_key(start: StartPeer, 
 
 
 @pytest.mark.extended
-def test_redis_gets_a_sketch_that_is_loaded_in_chunks(start: StartPeer) -> None:
+def test_redis_gets_a_vector_set_that_is_loaded_in_chunks(start: StartPeer) -> None:
     primary, replica = start(), start("redis 8.8")
     replica.replicate_from(primary.port)
-    primary.command("CMS.INITBYDIM", "sketch", 1, 1)
-    primary.command("CMS.LOADCHUNK", "sketch", 7, 0, (7).to_bytes(4, "little"))
+    primary.command("VLOADCHUNK", "vectors", 0, b"\x02\x02\x02\x04\x03x\x01\x03A\x0a\x02\0\0\0\0")
     wait_until(lambda: full_syncs(primary) == 2, "a full sync")
-    wait_until(lambda: replica.is_linked, "the end of the full sync")
-    assert replica.command("CMS.QUERY", "sketch", "item") == [7]
+    replica.wait_linked()
+    assert replica.command("VCARD", "vectors") == primary.command("VCARD", "vectors") == 1
