@@ -12,15 +12,17 @@ from pycluster.client.errors import ClusterError
 
 type Case = tuple[str, Interface]
 """The name of an operation, and an interface."""
-type Measure = Callable[[str, Scenario, Collection[Case]], dict[Case, Cost]]
-"""Returns the costs of cases at ``pycluster``, ``valkey`` or ``redis``."""
+type Measure = Callable[[str, Scenario, Collection[Case], int], dict[Case, Cost]]
+"""Returns the costs of cases at ``pycluster``, ``valkey`` or ``redis``, from a number of laps."""
+
+LAPS, CONFIRMATION_LAPS = 3, 12
 
 
 def run_dimension(dimension: Dimension, cases: Collection[Case], measure: Measure) -> list[Result]:
     """Return a result for each case. A flagged case is measured again, and the second result counts."""
-    results = _measure_sizes(dimension, cases, measure)
+    results = _measure_sizes(dimension, cases, measure, LAPS)
     if flagged := [case for case, result in results.items() if result.flags]:
-        results |= _measure_sizes(dimension, flagged, measure)
+        results |= _measure_sizes(dimension, flagged, measure, CONFIRMATION_LAPS)
     return list(results.values())
 
 
@@ -30,15 +32,17 @@ def list_cases(dimension: Dimension) -> list[Case]:
     return [(operation.name, interface) for operation in operations for interface in operation.via]
 
 
-def _measure_sizes(dimension: Dimension, cases: Collection[Case], measure: Measure) -> dict[Case, Result]:
+def _measure_sizes(
+    dimension: Dimension, cases: Collection[Case], measure: Measure, laps: int
+) -> dict[Case, Result]:
     scenario = dimension.scenario(dimension.large)
-    small = measure("pycluster", dimension.scenario(dimension.small), cases)
-    large = measure("pycluster", scenario, cases)
+    small = measure("pycluster", dimension.scenario(dimension.small), cases, laps)
+    large = measure("pycluster", scenario, cases, laps)
     exempt = {operation.name for operation in scenario.operations if operation.touches_all}
     compared = {name for name, interface in cases if name in exempt and interface in PORTS}
     peer = {}
     if compared and dimension.peer:
-        peer = measure(dimension.peer, scenario, [(name, Interface.NODE_PORT) for name in compared])
+        peer = measure(dimension.peer, scenario, [(name, Interface.NODE_PORT) for name in compared], laps)
     return {
         (name, interface): Result(
             dimension=dimension.name,
@@ -66,7 +70,9 @@ class Servers:
             while self._running:
                 stack.push(self._running.popitem()[1][2])
 
-    def measure(self, server: str, scenario: Scenario, cases: Collection[Case]) -> dict[Case, Cost]:
+    def measure(
+        self, server: str, scenario: Scenario, cases: Collection[Case], laps: int
+    ) -> dict[Case, Cost]:
         """Return the cost of each case. Raises `BenchError` if a command fails."""
         costs: dict[Case, Cost] = {}
         interfaces = [each for each in Interface if any(interface is each for _, interface in cases)]
@@ -76,7 +82,7 @@ class Servers:
             for data_set in (each for each in (sharded, dedicated) if each):
                 with stage.filled(scenario, data_set[0]):
                     for interface in data_set:
-                        costs |= _measure_interface(stage, scenario, interface, cases)
+                        costs |= _measure_interface(stage, scenario, interface, cases, laps)
         return costs
 
     @contextlib.contextmanager
@@ -96,7 +102,7 @@ class Servers:
 
 
 def _measure_interface(
-    stage: Stage, scenario: Scenario, interface: Interface, cases: Collection[Case]
+    stage: Stage, scenario: Scenario, interface: Interface, cases: Collection[Case], laps: int
 ) -> dict[Case, Cost]:
     costs, doing = {}, "setup"
     try:
@@ -104,7 +110,7 @@ def _measure_interface(
             for operation in scenario.operations:
                 if (case := (operation.name, interface)) in cases:
                     doing = operation.name
-                    costs[case] = stage.measure(session, operation)
+                    costs[case] = stage.measure(session, operation, laps)
     except (BenchError, ClusterError, OSError) as exc:
         raise BenchError(f"{doing}, {interface}: {exc}") from exc
     return costs

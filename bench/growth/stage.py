@@ -28,7 +28,7 @@ from pycluster.bench.servers import STORE_PERSISTENCE_OPTIONS, ServerKind, wait_
 from pycluster.bench.wire import TIMEOUT_S, Connection, encode, execute
 from pycluster.supervisor.changes.checks.ports import find_free_port_range
 
-LAPS, LAP_S, IDLE_LAP_S = 3, 0.008, 0.25
+LAP_S, IDLE_LAP_S = 0.008, 0.25
 SLOW_LAP_NS = 50_000_000
 """A lap that uses this much CPU time is not repeated, because background work hardly affects it."""
 SETUP_PIPELINE_DEPTH = 200
@@ -68,13 +68,13 @@ class Stage:
                 reject_errors(command, opened[resp_interface].run([split(command)]))
             yield opened[interface]
 
-    def measure(self, session: sessions.Session, operation: Operation) -> Cost:
+    def measure(self, session: sessions.Session, operation: Operation, laps_max: int) -> Cost:
         """Return the lowest cost of several laps. Raises `BenchError` if any reply is unexpected."""
         if not isinstance(session, sessions.CommandLineSession):
             operation.check(_perform(session, operation))
         self._settle()
         aof_before, laps, count = self._aof_bytes(), [], 0
-        for _ in range(LAPS):
+        for _ in range(laps_max):
             server_ns, client_ns, repeats = self._run_lap(session, operation)
             laps.append((server_ns / repeats, client_ns / repeats))
             count += repeats

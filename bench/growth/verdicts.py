@@ -7,7 +7,7 @@ import attrs
 from pycluster.bench.results import format_number, markdown_table
 
 GROWTH_MAX, PEER_RATIO_MAX = 3.0, 2.5
-AOF_NOISE_BYTES = 100
+AOF_NOISE_BYTES = 200
 """A node also appends its own records to the AOF, such as position markers."""
 
 

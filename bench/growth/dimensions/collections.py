@@ -56,7 +56,7 @@ def _list(size: int) -> Scenario:
         at_ports("push and pop", ("LPUSH {t}c new", size + 1), ("LPOP {t}c", "new")),
         at_ports("use the ends", ("LRANGE {t}c -10 -1", f"e{size - 1}"), (f"LTRIM {{t}}c 0 {size}", "OK")),
         at_ports("remove the last", ("RPUSH {t}c new", size + 1), ("LREM {t}c -1 new", 1)),
-        whole("LINDEX", (f"LINDEX {{t}}c {size // 2}", f"e{size // 2}")),
+        at_ports("LINDEX", (f"LINDEX {{t}}c {size // 2}", f"e{size // 2}")),
         whole("LPOS", (f"LPOS {{t}}c e{size - 1}", size - 1)),
         whole("LRANGE", ("LRANGE {t}c 0 -1", "e1")),
     )

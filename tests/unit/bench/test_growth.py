@@ -23,7 +23,7 @@ def flags_of(cost: Callable[[str, int], Cost], *, touches_all: bool = False) -> 
         operation = Operation("op", [("PING", "PONG")], via=[Interface.CACHE_PORT], touches_all=touches_all)
         return Scenario(operations=[operation], crowd=[["PING"]] * size)
 
-    def measure(server: str, scenario: Scenario, cases: Collection[Case]) -> dict[Case, Cost]:
+    def measure(server: str, scenario: Scenario, cases: Collection[Case], laps: int) -> dict[Case, Cost]:
         return dict.fromkeys(cases, cost(server, len(scenario.crowd)))
 
     dimension = Dimension("crowd", 10, 1_000, scenario)
@@ -100,7 +100,9 @@ def test_error_or_unexpected_reply_is_not_measured(expected: Expected, reply: ob
 
 @pytest.mark.parametrize(("large_us", "status"), [(60, 0), (600, 1)])
 def test_exit_status_reports_a_flag(monkeypatch: pytest.MonkeyPatch, large_us: int, status: int) -> None:
-    def measure(_: Servers, server: str, scenario: Scenario, cases: Collection[Case]) -> dict[Case, Cost]:
+    def measure(
+        _: Servers, server: str, scenario: Scenario, cases: Collection[Case], laps: int
+    ) -> dict[Case, Cost]:
         return dict.fromkeys(cases, Cost(server_us=large_us if len(scenario.crowd) > 100 else 50))
 
     monkeypatch.setattr(Servers, "measure", measure)
