@@ -69,10 +69,11 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
 
-# Makes service.port a Redis port: a drop-in for one Redis server that also hides failovers. The port keeps its data when
-# this is turned on or off. Leave it off for clients that use the port as their Sentinel.
+# The kind of service.port. A Redis port is a drop-in for one Redis server that also hides failovers.
 redisPort:
-  enabled: false
+  # If empty, a new cluster gets a Redis port, and an existing one keeps its kind of port. With false, it is a plain port,
+  # which clients can also use as their Sentinel. A change keeps the data.
+  enabled: null
   # How many seconds a request waits for an unavailable primary. For every port, 5 grows with cluster-node-timeout.
   timeout: 5
 

@@ -37,7 +37,7 @@ def volumes_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def client(pod: Container, password: str, port: int = PORT, **options: Any) -> Any:
-    """Return a client that is connected to a pod, by default through its plain port."""
+    """Return a client that is connected to a pod, by default through its Redis port."""
     return pod.machine.run(lambda: connect(pod.machine.address, port, password=password, **options))
 
 

@@ -1,10 +1,12 @@
-"""The memory limits that the chart's entry point derives from a pod's limit."""
+"""The memory limits and the kind of port that the chart's entry point derives from a pod's values."""
 
+import json
 import runpy
+from pathlib import Path
 from typing import Any
 
 import pytest
-from support.chart import CHART
+from support.chart import CHART, environment, render
 
 from pycluster.supervisor.configuration.memory import recommended_budget_bytes
 
@@ -28,7 +30,7 @@ def test_maxmemory_is_derived_from_the_limit_unless_it_is_given(
 ) -> None:
     monkeypatch.setenv("MEMORY_MIB", str(limit_mib))
     monkeypatch.setenv("MAXMEMORY", given)
-    _shared, (_option, port) = start["memory_options"](2)
+    _shared, (_option, port) = start["memory_options"](2, "5")
     assert f",maxmemory={derived}," in port
 
 
@@ -48,3 +50,24 @@ def test_small_pod_that_cannot_evict_keeps_its_released_budget(
     start: dict[str, Any], limit_mib: int, nodes: int, budget_mib: int
 ) -> None:
     assert start["budget_mib"](limit_mib, nodes, evicts=False) == budget_mib
+
+
+@pytest.mark.parametrize(
+    ("values", "options"),
+    [
+        ("replicas=3", ["--redis-port", "--plain-port", "--redis-port"]),
+        ("redisPort.enabled=true", ["--redis-port"] * 3),
+        ("redisPort.enabled=false", ["--plain-port"] * 3),
+    ],
+)
+def test_volume_keeps_its_kind_of_port_unless_the_values_choose_one(
+    start: dict[str, Any], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, values: str, options: list[str]
+) -> None:
+    variables = environment(render("--set", values)["StatefulSet", "pycluster"])
+    for name in ("KEEPS_PORT_KIND", "REDIS_PORT_TIMEOUT"):
+        monkeypatch.setenv(name, variables[name])
+    monkeypatch.setenv("MAXMEMORY", "100mb")
+    for kind, port in (("plain", 16380), ("redis", 6379)):
+        (tmp_path / kind).write_text(json.dumps({"proxy_ports": [{"port": port}]}))
+    timeouts = [start["redis_port_timeout"](tmp_path / volume) for volume in ("empty", "plain", "redis")]
+    assert [start["memory_options"](2, timeout)[1][0] for timeout in timeouts] == options

@@ -57,12 +57,14 @@ def main() -> None:
         nodes = json.loads(cluster_file.read_text())["nodes"]
         has_port = any(node.get("plain_port") == PLAIN_PORT for node in nodes)
         # With automatic placement, a pod may have to start a replica of the port later.
-        shared_options, plain_port = memory_options(len(nodes) + bool(replicas and not has_port))
+        shared_options, plain_port = memory_options(
+            len(nodes) + bool(replicas and not has_port), redis_port_timeout(cluster_file)
+        )
         args += [*shared_options, *(plain_port if has_port or replicas else [])]
     else:
         shards = int(os.environ["SHARDS"])
         shards += -shards % (int(replicas or 0) + 1)
-        shared_options, plain_port = memory_options(shards + 1)
+        shared_options, plain_port = memory_options(shards + 1, redis_port_timeout(cluster_file))
         args += [*shared_options, "--secret-file", os.environ["SECRET_FILE"]]
         if member := wait_for_member(int((config / "replicas").read_text())):
             # The values set the memory limit of every pod, so a lower one is intended.
@@ -123,12 +125,25 @@ def config_options(config: Path, *, has_cluster: bool) -> list[str]:
     return ["--config", str(config / "pycluster.conf"), "--config", str(users)]
 
 
+def proxied_ports(cluster_file: Path) -> set[int]:
+    """Return the ports that the proxy served when this volume's host last ran."""
+    stored = json.loads(cluster_file.read_text()) if cluster_file.exists() else {}
+    return {each["port"] for each in stored.get("proxy_ports", ())}
+
+
+def redis_port_timeout(cluster_file: Path) -> str:
+    """Return the timeout of the Redis port, or "" if the standalone port is a plain port."""
+    has_plain_port = cluster_file.exists() and PLAIN_PORT not in proxied_ports(cluster_file)
+    if has_plain_port and os.environ.get("KEEPS_PORT_KIND") == "true":
+        return ""
+    return os.environ.get("REDIS_PORT_TIMEOUT", "")
+
+
 def proxy_options(cluster_file: Path) -> list[str]:
     """Return the options that open the enabled cache, memcached and proxy ports, and that close the disabled
     ones if an earlier start has opened them.
     """
-    stored = json.loads(cluster_file.read_text()) if cluster_file.exists() else {}
-    open_ports = {each["port"] for each in stored.get("proxy_ports", ())}
+    open_ports = proxied_ports(cluster_file)
     cache, memcached = (os.environ.get(f"{name}_PORT_TIMEOUT") for name in ("CACHE", "MEMCACHED"))
     workers = os.environ.get("PROXY_WORKERS")
     options = ["--proxy-workers", workers] if workers else []
@@ -159,8 +174,11 @@ def user_lines(config: Path) -> Iterator[str]:
     yield from filter(None, (config / "acl.conf").read_text().split("\n"))
 
 
-def memory_options(nodes: int) -> tuple[list[str], list[str]]:
-    """Return the memory options for all nodes of this pod, and the option for the standalone port."""
+def memory_options(nodes: int, timeout: str) -> tuple[list[str], list[str]]:
+    """Return the memory options for all nodes of this pod, and the option for the standalone port.
+
+    That port is a Redis port if it has a `timeout`.
+    """
     cluster_enabled = os.environ["CLUSTER_ENABLED"] == "true"
     policy, maxmemory = os.environ["MAXMEMORY_POLICY"], os.environ["MAXMEMORY"]
     shards_policy = os.environ.get("SHARDS_POLICY") or policy
@@ -177,7 +195,6 @@ def memory_options(nodes: int) -> tuple[list[str], list[str]]:
     # With cluster mode disabled, the cluster nodes get little memory and never evict any keys they do hold.
     shared_options = (maxmemory, shards_policy) if cluster_enabled else (f"{UNUSED_NODE_MIB}mb", "noeviction")
     plain_port = f"{PLAIN_PORT},maxmemory={maxmemory},maxmemory-policy={policy}"
-    timeout = os.environ.get("REDIS_PORT_TIMEOUT")
     port_option = (
         ["--redis-port", f"{plain_port},timeout={timeout}"] if timeout else ["--plain-port", plain_port]
     )

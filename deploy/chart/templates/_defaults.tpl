@@ -36,7 +36,7 @@ extraConfig: ""
 persistence: {enabled: true, size: 8Gi, accessModes: [ReadWriteOnce]}
 auth: {enabled: true, aclConfig: ""}
 service: {type: ClusterIP, port: 6379}
-redisPort: {enabled: false, timeout: 5}
+redisPort: {timeout: 5}
 cachePort: {enabled: false, port: 6380, timeout: 5}
 memcachedPort: {enabled: false, port: 11211, timeout: 5}
 cluster: {enabled: false, port: 7000, shards: 3, placement: manual, maxmemoryPolicy: ""}

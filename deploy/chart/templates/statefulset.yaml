@@ -137,7 +137,12 @@ spec:
             {{- end }}
             - {name: PROXY_WORKERS, value: {{ .workers | quote }}}
             {{- end }}
-            {{- range $name, $port := dict "REDIS" .Values.redisPort "CACHE" .Values.cachePort "MEMCACHED" .Values.memcachedPort }}
+            {{- with .Values.redisPort }}
+            {{- $isUnset := kindIs "invalid" .enabled }}
+            - {name: KEEPS_PORT_KIND, value: {{ $isUnset | quote }}}
+            - {name: REDIS_PORT_TIMEOUT, value: {{ ternary .timeout "" (or $isUnset .enabled) | quote }}}
+            {{- end }}
+            {{- range $name, $port := dict "CACHE" .Values.cachePort "MEMCACHED" .Values.memcachedPort }}
             - {name: {{ $name }}_PORT_TIMEOUT, value: {{ ternary $port.timeout "" $port.enabled | quote }}}
             {{- end }}
             # This is also where `pycluster status` looks by default.
