@@ -104,6 +104,7 @@ class SlotCache:
     _by_primary: dict[Address, Shard] = attrs.field(factory=dict, init=False)
     _first_slots: dict[Address, int] = attrs.field(factory=dict, init=False)
     """The first slot of each primary when the table was loaded."""
+    _shard_nodes: dict[Address, frozenset[Address]] = attrs.field(factory=dict, init=False)
 
     def replace(self, ranges: Iterable[SlotRange]) -> None:
         """Replace the table. Ranges whose node has an unknown address keep their previous entries."""
@@ -123,13 +124,15 @@ class SlotCache:
                 by_primary[primary] = slot_range.shard
                 first_slots[primary] = min(slot_range.start, first_slots.get(primary, SLOT_COUNT))
         self._first_slots = first_slots
+        members = [frozenset((shard.primary, *shard.replicas)) for shard in by_primary.values()]
+        self._shard_nodes = {node: nodes for nodes in reversed(members) for node in nodes}
         self.shards, self._by_primary, self.sharded, self.loaded = shards, by_primary, True, True
 
     def replace_with_standalone(self, address: Address) -> None:
         """Assign all slots to one standalone server."""
         shard = Shard(address)
         self.shards, self._by_primary, self.sharded = [shard] * SLOT_COUNT, {address: shard}, False
-        self.loaded = True
+        self._shard_nodes, self.loaded = {}, True
 
     def apply_moved(self, slot: int, primary: Address) -> None:
         """Apply a MOVED redirect to one slot. Other slots are unchanged until the next refresh."""
@@ -147,8 +150,7 @@ class SlotCache:
 
     def shard_nodes(self, node: Address) -> frozenset[Address]:
         """Return ``node`` and the other known nodes of its shard."""
-        shards = (frozenset((shard.primary, *shard.replicas)) for shard in self._by_primary.values())
-        return next((nodes for nodes in shards if node in nodes), frozenset((node,)))
+        return self._shard_nodes.get(node) or frozenset((node,))
 
     def any_slot_of(self, primary: Address) -> int | None:
         """Return one slot that ``primary`` serves, or None if it serves none."""
