@@ -126,6 +126,6 @@ DIMENSIONS = (
     Dimension("scripts", 100, 10_000, _scripts),
     Dimension("users", 30, 3_000, lambda size: _users(size, 1), ["Users"]),
     Dimension("user-rules", 10, 1_000, lambda size: _users(20, size), ["Users and settings"]),
-    Dimension("databases", 50, 5_000, _databases, ["Databases"]),
+    Dimension("databases", 5, 500, _databases, ["Databases"]),
     Dimension("host-options", 1, 12, _host, ["Client ports", "Bind addresses", "Zone name", "Socket path"]),
 )
