@@ -124,6 +124,7 @@ pub(crate) fn execute_with(
         reply.truncate(mark);
         reply.error_bytes(error.as_bytes());
         server.monitoring.stats.count_error(error.code());
+        server.record_oom_error(keyspace, session, &error);
         server.record_unapplied(session, args, &error);
     }
     if is_monitored {

@@ -113,6 +113,12 @@ impl Proxy {
         self.shared.stats()
     }
 
+    /// Returns the seconds since the port last rejected a connection, if it has ever done so.
+    pub fn rejection_age_s(&self) -> Option<u64> {
+        let at_us = self.shared.last_rejection_us.load(Ordering::Relaxed);
+        (at_us > 0).then(|| monotonic_us().saturating_sub(at_us) / 1_000_000)
+    }
+
     /// Returns the number of requests so far.
     pub fn requests(&self) -> u64 {
         self.shared.sum(|worker| &worker.requests)

@@ -3,7 +3,6 @@
 use std::io::IoSlice;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use pycluster_resp::Protocol;
 use pycluster_system::sockets::{MAX_CLIENTS_ERROR, encode_rejection, send_rejection};
@@ -34,7 +33,7 @@ impl Refusal {
             refuse_at_once(shared, &socket);
             return None;
         };
-        shared.connections_rejected.fetch_add(1, Ordering::Relaxed);
+        shared.count_rejected_connection();
         let transport = Transport::Unknown { acceptor, plaintext: PlaintextPolicy::Allowed };
         Some(Self { socket, transport, deadline_us: now_us + REFUSAL_US_MAX, _claim: claim })
     }
@@ -68,7 +67,7 @@ impl Refusal {
 
 /// Refuses a client without a TLS handshake.
 pub(crate) fn refuse_at_once(shared: &Shared, socket: &OwnedFd) {
-    shared.connections_rejected.fetch_add(1, Ordering::Relaxed);
+    shared.count_rejected_connection();
     send_rejection(socket, MAX_CLIENTS_ERROR, Some(protocol(shared)));
 }
 

@@ -134,6 +134,8 @@ pub(crate) struct Shared {
     pub failure: Mutex<Option<String>>,
     pub connections_received: AtomicU64,
     pub connections_rejected: AtomicU64,
+    /// The monotonic time of the latest rejected connection, or 0 if there has been none.
+    pub(crate) last_rejection_us: AtomicU64,
     /// The numbers of clients that were closed at their own limits, and at a limit for all clients.
     pub(crate) query_limit_disconnections: AtomicU64,
     pub(crate) output_limit_disconnections: AtomicU64,
@@ -191,6 +193,7 @@ impl Shared {
             failure: Mutex::default(),
             connections_received: AtomicU64::new(0),
             connections_rejected: AtomicU64::new(0),
+            last_rejection_us: AtomicU64::new(0),
             query_limit_disconnections: AtomicU64::new(0),
             output_limit_disconnections: AtomicU64::new(0),
             evicted_clients: AtomicU64::new(0),
@@ -233,6 +236,11 @@ impl Shared {
 
     pub(crate) fn has_unconfirmed_subscriptions(&self) -> bool {
         self.unconfirmed_subscribers.load(Ordering::SeqCst) > 0
+    }
+
+    pub(crate) fn count_rejected_connection(&self) {
+        self.connections_rejected.fetch_add(1, Ordering::Relaxed);
+        self.last_rejection_us.store(monotonic_us(), Ordering::Relaxed);
     }
 
     pub(crate) fn connected_clients(&self) -> u64 {

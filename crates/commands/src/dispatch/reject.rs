@@ -27,6 +27,7 @@ pub(super) fn reject(
     } else {
         proxy_link::halts_link(session, name, id, &error)
     };
+    core.server.record_oom_error(&core.keyspace, session, &error);
     if name == "exec" && !halts {
         core.server.discard_transaction(session);
         error = error.into_execabort();

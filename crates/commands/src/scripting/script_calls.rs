@@ -38,6 +38,7 @@ pub(crate) fn run_called_command(
         Err(error) => {
             let is_denied = error.as_bytes().starts_with(ACL_FAILURE_PREFIX);
             call.server.monitoring.stats.count_error(if is_denied { b"NOPERM" } else { error.code() });
+            call.server.record_oom_error(call.keys.keyspace, call.session, &error);
             return reply.error_bytes(error.as_bytes());
         }
     };

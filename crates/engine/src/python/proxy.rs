@@ -86,6 +86,9 @@ impl Proxy {
 
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let stats = self.0.stats().into_py_dict(py)?;
+        if let Some(age_s) = self.0.rejection_age_s() {
+            stats.set_item("rejection_age_s", age_s)?;
+        }
         if let Some(clients) = self.0.refused_clients() {
             let clients = clients.into_iter().map(|client| describe_refused_client(py, client));
             stats.set_item("refused_clients", clients.collect::<PyResult<Vec<_>>>()?)?;

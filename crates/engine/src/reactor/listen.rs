@@ -225,7 +225,7 @@ fn initial_transport(core: &Core, socket: &OwnedFd, is_tls: bool) -> Transport {
 /// Rejects a connection that exceeds the limit. `protocol` is `None` for a TLS client, which gets no reply.
 fn reject_connection(core: &mut Core, socket: &OwnedFd, protocol: Option<Protocol>) {
     core.server.monitoring.stats.connections_received += 1;
-    core.server.monitoring.stats.connections_rejected += 1;
+    core.server.count_rejected_connection();
     send_rejection(socket, MAX_CLIENTS_ERROR, protocol);
 }
 

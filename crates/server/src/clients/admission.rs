@@ -28,6 +28,11 @@ impl Admissions {
         self.counts[admission as usize]
     }
 
+    /// Returns whether an entry has authenticated as one of the cluster's processes. RESET does not change that.
+    pub(crate) fn is_cluster(&self, index: u32) -> bool {
+        self.by_index.get(index as usize) == Some(&Admission::Cluster)
+    }
+
     /// Counts a new entry as a client.
     pub(super) fn insert(&mut self, index: u32) {
         self.by_index.resize(self.by_index.len().max(index as usize + 1), Admission::Client);

@@ -21,4 +21,4 @@ pub use latency::LatencyEvent;
 pub(crate) use latency::LatencyMonitor;
 pub(crate) use latency_histogram::LatencyHistogram;
 pub use stats::HitCounts;
-pub(crate) use stats::{CommandStats, Stats};
+pub(crate) use stats::{CommandStats, OomError, Stats};

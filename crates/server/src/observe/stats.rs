@@ -11,6 +11,9 @@ use super::LatencyHistogram;
 pub struct Stats {
     pub connections_received: u64,
     pub connections_rejected: u64,
+    /// The monotonic time of the latest rejected connection.
+    pub(crate) last_rejection_us: Option<u64>,
+    pub(crate) last_oom_error: Option<OomError>,
     pub commands_processed: u64,
     /// Commands processed per database, for the 16 default databases.
     pub commands_by_database: [u64; 16],
@@ -58,6 +61,17 @@ pub struct Stats {
     pub query_buffer_limit_disconnections: u64,
     pub output_buffer_limit_disconnections: u64,
     pub memcached: MemcachedStats,
+}
+
+/// The node's state when it refused an application's command for lack of memory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OomError {
+    /// The monotonic time.
+    pub(crate) at_us: u64,
+    pub(crate) maxmemory: u64,
+    pub(crate) keys_count: u64,
+    /// `used_memory_dataset` at the following tick.
+    pub(crate) dataset_bytes: Option<u64>,
 }
 
 /// Request outcomes that memcached counts and Redis does not.

@@ -105,6 +105,7 @@ impl Core {
     }
 
     fn take_samples(&mut self) {
+        self.server.measure_after_oom_error(&self.keyspace);
         let stats = &mut self.server.monitoring.stats;
         let counters = [
             stats.commands_processed,

@@ -50,7 +50,7 @@ impl Server {
 
     /// Closes a connection after its next reply, and returns that reply.
     pub fn refuse(&mut self, session: &mut Session) -> CommandError {
-        self.monitoring.stats.connections_rejected += 1;
+        self.count_rejected_connection();
         session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
         CommandError::from_static(MAX_CLIENTS_ERROR)
     }

@@ -5,6 +5,7 @@ pub mod info;
 mod memory;
 pub mod memory_report;
 mod monitor;
+mod refusals;
 
 pub use command_accounting::{FinishedCommand, on_command_finished};
 pub use memory::MemoryUsage;

@@ -15,6 +15,8 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
         server.clients.others().filter(|client| client.session.flags.contains(SessionFlags::HIDDEN_LINK));
     fields.add("connected_clients", server.clients.len().saturating_sub(replicas + hidden.count()));
     let sessions = server.clients.others().map(|client| &client.session).chain(subject.session);
+    // The console runs its queries as its viewer's user, so its connections lack the flag `INTERNAL`.
+    let sessions = sessions.filter(|session| !server.clients.admissions().is_cluster(session.key.index));
     fields.add("application_clients", sessions.filter(|session| is_application(session.flags)).count());
     fields.add("cluster_connections", 0);
     fields.add("maxclients", server.announced_maxclients(subject.session));

@@ -31,6 +31,7 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     fields.add("connected_slaves", replication.replicas.len());
     if server.config.replication.min_replicas_to_write > 0 {
         fields.add("min_slaves_good_slaves", server.count_good_replicas());
+        fields.add("min_slaves_to_write", server.config.replication.min_replicas_to_write);
     }
     for (index, (client, link)) in server.replication.replicas(&server.clients).enumerate() {
         let (host, port) = (link.announced_or_peer_host(&client.session.address), link.port);

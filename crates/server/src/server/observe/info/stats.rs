@@ -1,6 +1,6 @@
 //! INFO stats.
 
-use pycluster_protocol::SubscriptionKind;
+use pycluster_protocol::{Flags, SubscriptionKind};
 use pycluster_system::clock::ticks_to_us;
 
 use super::InfoContext;
@@ -108,6 +108,23 @@ pub(super) fn write(subject: &InfoContext<'_>, fields: &mut Fields) {
     // pycluster extension: pub/sub messages for other nodes that were dropped because they were too large or
     // undeliverable.
     fields.add("pubsub_relay_dropped", subject.server.peers.dropped);
+    // pycluster extension: on a replica, these are the commands that have not come from its primary.
+    let reads = subject.server.command_stats().filter(|(spec, _)| spec.flags.contains(Flags::READONLY));
+    fields.add("total_readonly_commands", reads.map(|(_, command)| command.calls).sum::<u64>());
+    write_refusals(subject, fields);
+}
+
+/// pycluster extension: the latest refused connection and write, if there has been one.
+fn write_refusals(subject: &InfoContext<'_>, fields: &mut Fields) {
+    let stats = &subject.server.monitoring.stats;
+    let age_s = |at_us: u64| subject.server.now.monotonic_us.saturating_sub(at_us) / 1_000_000;
+    if let Some(at_us) = stats.last_rejection_us {
+        fields.add("last_rejected_connection", format_args!("age={}", age_s(at_us)));
+    }
+    if let Some(error) = stats.last_oom_error {
+        let (age, limit, dataset) = (age_s(error.at_us), error.maxmemory, error.dataset_bytes.unwrap_or(0));
+        fields.add("last_oom_error", format_args!("age={age},maxmemory={limit},dataset={dataset}"));
+    }
 }
 
 /// Estimates by sampling which fraction (0.0 to 1.0) of the keys with a TTL have already expired.
