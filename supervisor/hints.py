@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -34,6 +35,13 @@ def format_command(command: str, path: Path) -> str:
         "" if path.absolute() == Path(DIRECTORY_DEFAULT).absolute() else f" --dir {shlex.quote(str(path))}"
     )
     return f"{program_name()} {command}{dir_option}"
+
+
+def format_absolute_command(command: str, path: Path) -> str:
+    """Like `format_command`, for a reader whose directory and `PATH` are unknown, as in the console."""
+    script = Path(sys.executable).with_name("pycluster")
+    program = [str(script)] if script.exists() else [sys.executable, "-m", "pycluster"]
+    return f"{shlex.join(program)} {command} --dir {shlex.quote(str(path.absolute()))}"
 
 
 def plain_port_url(host: str, plain_port: int, *, tls: bool = False) -> str:

@@ -47,7 +47,7 @@ jobs:
       - name: Install the programs that the runner lacks
         run: |
           sudo apt-get update
-          grep -vx chromium scripts/lib/release-packages.txt |
+          grep -v '^chromium' scripts/lib/release-packages.txt |
             sudo xargs apt-get install --yes --no-install-recommends
       - name: Let other users read the checkout
         run: chmod o+x "$HOME"

@@ -8,16 +8,20 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import attrs
 import click
 lazy import trio
 
 from pycluster.cli.options.common import directory_option
 from pycluster.cli.options.quantities import Seconds
+from pycluster.supervisor.directory.isolation import Shared, check_shared
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.opening import open_cluster
 lazy from pycluster.cli.commands.top_screen import TopScreen
-lazy from pycluster.cli.commands.until_signal import run_until_signal
+lazy from pycluster.cli.commands.until_signal import race, run_until_signal
+lazy from pycluster.supervisor.diagnostics.findings_cache import CURRENT_S, FindingsCache
 lazy from pycluster.supervisor.metrics.stats.poller import OverviewPoller
+lazy from pycluster.supervisor.monitoring.host import HostState
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -55,6 +59,7 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
       pycluster top --once --json
     """
     directory, _config = open_cluster(path)
+    check_shared(directory, Shared.NETWORK)
     if sys.stdout.isatty() and not once and not as_json:
         screen = TopScreen()
         trio.run(screen.run, partial(_refresh, directory, interval_s, screen.show, once=False))
@@ -67,13 +72,19 @@ def top(*, path: Path, once: bool, as_json: bool, interval_s: float) -> None:
 async def _refresh(directory: ClusterDirectory, interval_s: float, show: Show, *, once: bool) -> None:
     """Query the cluster and call `show` at every interval, until cancelled."""
     poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
-    async with aclosing(poller.collector):
+    findings = FindingsCache()
+
+    async def show_samples() -> None:
         while True:
             _sample, summary = await poller.poll()
-            show(summary, tuple(poller.events))
+            problems = await findings.problems(timeout_s=0 if findings.is_current else CURRENT_S)
+            show(attrs.evolve(summary, findings=tuple(problems)), tuple(poller.events))
             if once:
                 return
             await trio.sleep(interval_s)
+
+    async with aclosing(poller.collector):
+        await race(show_samples, partial(findings.run, lambda: HostState(directory, poller.collector.config)))
 
 
 def _print_text(summary: Overview, events: tuple[ClusterEvent, ...]) -> None:

@@ -11,7 +11,7 @@ from pycluster.cluster.wire import LATER
 
 _DEGRADING_KINDS = (
     *("bus-link", "proxy-crash", "proxy-panic", "host-away", "waits", "stalled-disk"),
-    *("description", "rejected-setting", "settings-lag"),
+    *("description", "rejected-setting", "settings-lag", "client-limit"),
 )
 
 
@@ -52,6 +52,7 @@ class Finding:
         symptom_of: The node ids and other components whose failure would account for this finding.
         auto_fix: The change that `doctor --fix` can safely apply, if any.
         is_note: The state is harmless and may be intentional.
+        is_fault: It degrades the cluster whatever its `kind`, as refused writes and failed saves do.
     """
 
     kind: str
@@ -63,6 +64,7 @@ class Finding:
     symptom_of: tuple[str, ...] = attrs.field(default=(), kw_only=True)
     auto_fix: CloseSlots | None = attrs.field(default=None, kw_only=True)
     is_note: bool = attrs.field(default=False, kw_only=True)
+    is_fault: bool = attrs.field(default=False, kw_only=True, metadata={LATER: True})
 
     @property
     def command(self) -> str:
@@ -71,15 +73,16 @@ class Finding:
 
     @property
     def degrades(self) -> bool:
-        """Whether `status` and the console report `degraded`, even if all nodes are healthy."""
+        """Whether `status`, `top` and the console report `degraded`, even if all nodes are healthy."""
         is_local_process = self.kind in ("supervisor", "proxy") and self.where == self.kind
-        return not self.is_note and (is_local_process or self.kind in _DEGRADING_KINDS)
+        return not self.is_note and (self.is_fault or is_local_process or self.kind in _DEGRADING_KINDS)
 
     @property
     def summary(self) -> str:
         """The line for HTTP clients, without quoted errors, which may contain keys and client addresses."""
-        is_public = self.kind in ("quorum", "waits", "second-cluster")
-        problem = self.problem if is_public else self.problem.partition(": ")[0]
+        head = self.problem.partition(": ")[0]
+        is_public = self.kind in ("quorum", "waits", "second-cluster") or head.endswith("with OOM")
+        problem = self.problem if is_public else head
         return f"{self.where}: {problem}" + (f"; affects {self.affects}" if self.affects else "")
 
     def to_plain(self) -> dict[str, str]:

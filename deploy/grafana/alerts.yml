@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: "the proxy does not serve {{ $labels.instance }}: clients of this Redis, cache, memcached or proxy port get no replies"
       - alert: PyclusterClientsAffected
-        expr: pycluster_findings{kind=~"client-limit|proxy-crash|proxy-panic|bus-link"} > 0
+        expr: pycluster_findings{kind=~"client-limit|proxy-crash|proxy-panic|bus-link"} > 0 or pycluster_faults > 0
         for: 1m
         labels: {severity: warning}
         annotations:

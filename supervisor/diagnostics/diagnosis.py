@@ -58,7 +58,7 @@ _CAUSES_FIRST = (
     *("state", "damaged-file", "disk", "stalled-disk", "slow-disk", "cpu-quota", "slow-cpu"),
     *("secret", "certificate", "second-cluster", "replaced", "supervisor"),
     *("bus-port", "host-away", "bus-link", "trouble", "silent", "quorum", "proxy", "proxy-crash"),
-    *("client-limit", "no-owner", "waits", "replication"),
+    *("client-limit", "no-owner", "waits", "replication", "min-replicas"),
 )
 _OUTAGES = ("quorum", "waits", "import")
 """The symptoms that remain in the list, with the remedy of their cause."""
@@ -119,11 +119,13 @@ def rank(findings: Iterable[Finding]) -> list[Finding]:
             remedy = (
                 cause.remedy.preceded_by(start) if start and cause.remedy.needs_supervisor else cause.remedy
             )
-            effects = (one.affects for one in found if one.affects and {*one.symptom_of} & {*each.explains})
+            symptoms = [one for one in found if {*one.symptom_of} & {*each.explains}]
+            effects = (one.affects for one in symptoms if one.affects)
             affects = each.affects or ", ".join(
                 sorted({*effects}, key=lambda one: ("writes" not in one, one))
             )
-            ranked.append(attrs.evolve(each, remedy=remedy, affects=affects))
+            is_fault = any(one.is_fault for one in (each, *symptoms))
+            ranked.append(attrs.evolve(each, remedy=remedy, affects=affects, is_fault=is_fault))
     return ranked
 
 

@@ -53,8 +53,9 @@ class BasicAuth:
 
     def __init__(self, config: Callable[[], ClusterConfig]) -> None:
         self._config = config
-        self._links = NodeConnections(TIMEOUT_S, as_member=False)
-        self._member_links = NodeConnections(TIMEOUT_S, as_member=True)
+        # A login replaces a connection's user, so it must not share the connections that read the ACL rules.
+        self._links = NodeConnections(TIMEOUT_S)
+        self._member_links = NodeConnections(TIMEOUT_S)
 
     async def aclose(self) -> None:
         """Close the connections to the nodes."""

@@ -2,11 +2,13 @@
 
 import socket
 from collections import Counter
+from collections.abc import Sequence
 
 from pycluster.cluster.history.loss import is_loss_unknown
 from pycluster.cluster.history.record import FailoverRecord
 from pycluster.cluster.map.fault_tolerance import effect_of_losing, hosts_by_zone
 from pycluster.cluster.messages.delays import NO_DELAYS, Delays
+from pycluster.cluster.messages.findings import Finding
 from pycluster.cluster.view import WILDCARD_HOSTS, Health, NodeRecord
 from pycluster.runtime.lifecycle.release import VERSION
 from pycluster.shared_state.history import HISTORY_FILE_NAME, parse_failover_records, read_history
@@ -122,6 +124,17 @@ def add_host_metrics(cluster: Series, host: HostState, failed: frozenset[str] = 
             cluster.with_labels(zone=zone).gauge(
                 "pycluster_zone_loss_tolerated", help_text, int(effect.is_tolerated)
             )
+
+
+def add_finding_metrics(cluster: Series, findings: Sequence[Finding]) -> None:
+    """Add the number of findings of each kind and location."""
+    faults = [each for each in findings if each.is_fault]
+    for name, help_text, counted in (
+        ("pycluster_findings", "Problems that `pycluster status` reports", findings),
+        ("pycluster_faults", "The findings of refused writes, failed saves and failed checks", faults),
+    ):
+        for (kind, where), count in Counter((each.kind, each.where) for each in counted).items():
+            cluster.with_labels(kind=kind, where=where).gauge(name, help_text, count)
 
 
 def instance_label(host: str, port: int) -> str:

@@ -5,7 +5,6 @@ import json
 import logging
 import signal
 import sys
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, aclosing, contextmanager
 from http import HTTPStatus
@@ -32,6 +31,7 @@ from pycluster.supervisor.metrics.certificate import certificate_seconds_left
 from pycluster.supervisor.metrics.cluster_samples import (
     FailoverCounters,
     add_cluster_metrics,
+    add_finding_metrics,
     add_host_metrics,
     instance_label,
 )
@@ -105,7 +105,10 @@ async def _serve(spec: MetricsSpec) -> None:
     load_optional_libraries(has_tls="tls-cert-file" in metrics.config().settings)
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with aclosing(metrics), AsyncExitStack() as cleanup, trio.open_nursery() as tasks:
-            tasks.start_soon(metrics.findings.run, lambda: HostState(directory, metrics.config()))
+            tasks.start_soon(
+                metrics.findings.run,
+                lambda: HostState(directory, metrics.config(), is_for_remote_reader=True),
+            )
             tasks.start_soon(_collect_garbage)
             if spec.port:
                 tasks.start_soon(metrics.reachability.run, metrics.config)
@@ -249,10 +252,7 @@ class MetricsHandler:
                 # Querying the bus blocks, and `host` caches the result.
                 await trio.to_thread.run_sync(lambda: host.state)
                 add_host_metrics(cluster, host, sample.bus.failed_nodes)
-        counts = Counter((each.kind, each.where) for each in await self.findings.problems())
-        for (kind, where), count in counts.items():
-            series = cluster.with_labels(kind=kind, where=where)
-            series.gauge("pycluster_findings", "Problems that `pycluster status` reports", count)
+        add_finding_metrics(cluster, await self.findings.problems())
         with self._skipping_on_error("the failovers"):
             self._failovers.add_to(cluster)
         return page.encode()

@@ -57,21 +57,22 @@ async def probe_node(target: Target) -> NodeInfo:
 class NodeConnections:
     """One persistent connection per node. Several tasks may query concurrently.
 
+    Each connection authenticates with the cluster secret. It then counts as no client, and bypasses all ACL
+    rules until a query resets its user.
+
     Args:
         timeout_s: The reply timeout per node.
-        as_member: Authenticate with the cluster secret, which bypasses all ACL rules.
     """
 
-    def __init__(self, timeout_s: float, *, as_member: bool) -> None:
+    def __init__(self, timeout_s: float) -> None:
         self._timeout_s = timeout_s
-        self._as_member = as_member
         self._links: dict[Target, NodeConnection] = {}
 
     async def query[R](
         self, nodes: Sequence[NodeState[Any]], query: Query[R], *, closes_others: bool = True
     ) -> tuple[NodeState[R], ...]:
         """Query `nodes` concurrently. By default, close the connections to all other nodes."""
-        targets = [node.target if self._as_member else attrs.evolve(node.target, secret="") for node in nodes]
+        targets = [node.target for node in nodes]
         known = self._links
         links = {target: known.get(target) or NodeConnection(target) for target in set(targets)}
         unused = {target: link for target, link in known.items() if closes_others and target not in links}
@@ -118,7 +119,7 @@ class Collector[R]:
         self._query = query
         self._config: ClusterConfig | None = None
         self._stamp: tuple[int, int] | None = None
-        self._links = NodeConnections(timeout_s, as_member=True)
+        self._links = NodeConnections(timeout_s)
         self.bus: BusStatus | None = None
 
     @property

@@ -20,7 +20,7 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import NoAnswerError, SupervisorError
-from pycluster.supervisor.hints import format_command
+from pycluster.supervisor.hints import format_absolute_command, format_command
 from pycluster.supervisor.monitoring.collector import BUS_TIMEOUT_S
 from pycluster.supervisor.monitoring.connections import control
 from pycluster.supervisor.monitoring.connections.bus_watchdog import query_hosts, try_query_bus
@@ -30,14 +30,19 @@ from pycluster.supervisor.monitoring.report.report import ClusterReport
 
 @attrs.frozen
 class HostState:
-    """The facts about this host. Each fact is collected on first use, which may block, and then cached."""
+    """The facts about this host. Each fact is collected on first use, which may block, and then cached.
+
+    `is_for_remote_reader` makes the advised commands independent of this process's directory and `PATH`.
+    """
 
     directory: ClusterDirectory
     config: ClusterConfig
+    is_for_remote_reader: bool = attrs.field(default=False, kw_only=True)
 
     def format_cmd(self, command: str) -> str:
         """Return the shell command that runs a subcommand on this host."""
-        return format_command(command, self.directory.path)
+        formatter = format_absolute_command if self.is_for_remote_reader else format_command
+        return formatter(command, self.directory.path)
 
     @cached_property
     def supervisor(self) -> ProcessIdentity | None:

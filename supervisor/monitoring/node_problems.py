@@ -25,6 +25,14 @@ LINK_GRACE_S = 5
 """How long a replica may lag or be disconnected before that is reported. Both happen briefly after a restart
 or with a large value.
 """
+RECENT_REFUSAL_S = 10
+"""How long a refusal is reported if its cause leaves no trace, as with a large value or a burst."""
+FULL_REFUSAL_S = 600
+"""How long a node that cannot evict counts as full after an OOM error, unless memory is freed."""
+FREED_RATIO, EMPTIED_RATIO = 0.01, 0.25
+"""The fractions of `maxmemory` whose release ends `FULL_REFUSAL_S`, and `RECENT_REFUSAL_S` too."""
+OVERSIZED_RATIO = 0.5
+"""Below this fraction of `maxmemory`, an OOM error is blamed on the request instead of a full node."""
 
 
 class SyncFault(Enum):
@@ -37,6 +45,9 @@ class SyncFault(Enum):
 class NodeProblems(NamedTuple):
     """Descriptions of failed disk writes, of writes refused with OOM and of stalled replication, a change
     that would raise the hit rate, a warning that precedes OOM, and failed replicated commands; or empty.
+
+    `oversized_write` describes a recent OOM error of a node that is not full, and `min_replicas` the writes
+    refused with NOREPLICAS.
     """
 
     disk: str = ""
@@ -45,8 +56,11 @@ class NodeProblems(NamedTuple):
     advice: str = ""
     memory_warning: str = ""
     commands: str = ""
+    oversized_write: str = ""
+    min_replicas: str = ""
     sync_fault: SyncFault | None = None
     is_coordination_full: bool = False
+    has_rejected_clients: bool = False
 
 
 def find_problems(fields: Mapping[str, str]) -> NodeProblems:
@@ -57,15 +71,20 @@ def find_problems(fields: Mapping[str, str]) -> NodeProblems:
     full, coordination = _memory_problem(fields), _coordination_problem(fields)
     count, link_error = fields.get("master_commands_not_run", "0"), fields.get("master_link_problem", "")
     failed = f"{FAILED_COMMANDS_PREFIX} {count} commands replicated from its primary; see its log for details"
+    rejection = parse_pairs(fields.get("last_rejected_connection", ""))
+    nearly_full, oversized = ("", "") if full or coordination else _recent_oom_error(fields)
     return NodeProblems(
         disk=disk,
-        memory=full or coordination,
+        memory=full or coordination or nearly_full,
+        oversized_write=oversized,
+        min_replicas=_min_replicas_problem(fields),
         link=link,
         advice=memory_advice(fields),
         memory_warning="" if full or coordination else _memory_warning(fields),
         commands="" if count == "0" else failed,
         sync_fault=next((each for each in SyncFault if re.search(each.value, link_error)), None),
         is_coordination_full=bool(coordination and not full),
+        has_rejected_clients=bool(rejection) and int(rejection["age"]) < RECENT_REFUSAL_S,
     )
 
 
@@ -83,6 +102,36 @@ def _memory_problem(fields: Mapping[str, str]) -> str:
         is_stuck = int(fields.get("current_eviction_exceeded_time", "0")) >= OVER_LIMIT_MS_MAX
         is_full, reason = is_stuck and "errorstat_OOM" in fields, "no evictable keys remain"
     return f"refuses writes with OOM: {_describe_limit(fields)} is reached and {reason}" if is_full else ""
+
+
+def _recent_oom_error(fields: Mapping[str, str]) -> tuple[str, str]:
+    """Describe an OOM error whose cause may persist, as that of a full node or else as that of its request.
+
+    Large values are refused well below the limit, so the memory usage alone does not reveal a full node.
+    """
+    error, limit_bytes = parse_pairs(fields.get("last_oom_error", "")), int(fields.get("maxmemory", "0"))
+    if not error or fields.get("role") != "master" or int(error["maxmemory"]) != limit_bytes:
+        return "", ""
+    # The size at the time of the error is 0 if it is unknown.
+    age_s, size_bytes = int(error["age"]), int(error["dataset"])
+    freed_bytes = size_bytes - int(fields.get("used_memory_dataset", "0"))
+    is_recent = age_s < RECENT_REFUSAL_S and not 0 < EMPTIED_RATIO * limit_bytes <= freed_bytes
+    is_unchanged = age_s < FULL_REFUSAL_S and size_bytes and freed_bytes < FREED_RATIO * limit_bytes
+    ratio, reason = (
+        _counted_bytes(fields) / limit_bytes if limit_bytes else 0,
+        _why_nothing_is_evicted(fields),
+    )
+    if reason and ratio >= OVERSIZED_RATIO and (is_recent or is_unchanged):
+        usage = f"a write did not fit {age_s} s ago, it uses {100 * ratio:.0f} % of {_describe_limit(fields)}"
+        return f"is full and refuses writes with OOM: {usage}, and {reason}", ""
+    return "", f"has refused a write with OOM: it did not fit {age_s} s ago" if is_recent else ""
+
+
+def _min_replicas_problem(fields: Mapping[str, str]) -> str:
+    good, required = (int(fields.get(f"min_slaves_{name}", "0")) for name in ("good_slaves", "to_write"))
+    if good >= required or fields.get("role") != "master":
+        return ""
+    return f"refuses writes with NOREPLICAS, because it has {good} of {required} min-replicas-to-write"
 
 
 def _host_memory_problem(fields: Mapping[str, str]) -> str:

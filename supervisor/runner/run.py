@@ -243,7 +243,7 @@ class SupervisorRun:
             case "Status":
                 return {"t": "Report", "report": (await self._host.report()).to_plain()}
             case "Findings":
-                host = HostState(self._directory, self._host.tree.config)
+                host = HostState(self._directory, self._host.tree.config, is_for_remote_reader=True)
                 findings = await trio.to_thread.run_sync(
                     own_findings, host, self._host.reporter.cached_report(), limiter=self._check_threads
                 )

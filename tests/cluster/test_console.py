@@ -66,7 +66,7 @@ def test_console_shows_nodes_events_slow_commands_and_big_keys(cli: CommandLine)
         (replica, "replica"),
     ]
     assert list(payload["slots_of"].values()) == ["0-16383"]
-    assert payload["troubles"] == []
+    assert payload["findings"] == []
     # The event appears in the history a second later.
     event_text = f"{primary} became primary of 0-16383"
     wait_until(
@@ -93,6 +93,21 @@ def test_foreign_host_header_is_rejected(cli: CommandLine, authorization: str) -
 
 def test_failed_login_does_not_fall_back_to_the_default_user(cli: CommandLine) -> None:
     assert get(cli, Authorization=basic_auth("nobody")).status == 401
+
+
+@pytest.mark.parametrize(
+    ("path", "headers", "scheme"),
+    [
+        ("/", {}, "Basic"),
+        ("/", {"Accept": "text/html"}, "Form"),
+        ("/data", {"X-Requested-With": "a"}, "Form"),
+    ],
+)
+def test_only_browsers_get_the_login_form(
+    cli: CommandLine, path: str, headers: dict[str, str], scheme: str
+) -> None:
+    response = get(cli, path, Authorization=basic_auth("nobody"), **headers)
+    assert (response.status, response.headers["WWW-Authenticate"].split()[0]) == (401, scheme)
 
 
 def set_user(cli: CommandLine, name: str, *rules: str) -> None:

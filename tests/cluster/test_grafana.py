@@ -159,6 +159,12 @@ def test_alerts_fire_only_for_their_faults(tmp_path: Path) -> None:
     )
 
 
+def test_refused_writes_fire_an_alert_but_the_warning_before_them_does_not(tmp_path: Path) -> None:
+    warning = {'pycluster_findings{kind="trouble",where="7000"}': "1x10"}
+    refusal = warning | {'pycluster_faults{kind="trouble",where="7000"}': "1x10"}
+    check_rules(tmp_path, scenario(warning), scenario(refusal, "PyclusterClientsAffected"))
+
+
 def test_scrape_failure_alert_fires_only_for_pycluster_targets(tmp_path: Path) -> None:
     lost = {'up{job="any",instance="a"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1 stale"}
     unrelated = {'up{job="any",instance="b"}': "1 0x9", 'pycluster_info{job="any",instance="a"}': "1x10"}

@@ -222,7 +222,12 @@ def test_cluster_and_admitted_clients_find_room_in_full_nodes(
         cluster.cli.succeed("restart", primary["name"])
         assert {wire.call(b"SET", b"key", b"1").raw for wire in at_redis_port} == {b"+OK\r\n"}
         assert at_redis_port[0].call(b"WAIT", b"1", b"30000").raw == b":1\r\n"
-        cluster.cli.succeed("status")
+        status = cluster.cli.complete_status()
+        assert {node["state"] for node in status["nodes"]} == {"serving"}
+        assert (status["state"], {each["kind"] for each in status["findings"]}) == (
+            "degraded",
+            {"client-limit"},
+        )
 
 
 def test_tls_unix_and_silent_clients_get_the_error(cluster: LimitedCluster, stack: ExitStack) -> None:

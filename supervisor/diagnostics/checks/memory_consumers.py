@@ -38,7 +38,8 @@ def check_memory_consumers(cluster: CheckContext, plan: NodePlan, reply: NodeInf
         return None
     if shortage:
         affects = cluster.impact(plan.node_id, operations="writes")
-        return Finding("trouble", plan.name, f"{shortage}; {largest.description}", largest.remedy, affects)
+        problem, is_fault = f"{shortage}; {largest.description}", bool(reply.problems.memory)
+        return Finding("trouble", plan.name, problem, largest.remedy, affects, is_fault=is_fault)
     problem = f"evicts keys at its maxmemory of {describe_size(limit_bytes)}, while {largest.description}"
     affects = cluster.impact(plan.node_id, operations="the hit rate")
     is_note = largest.size_bytes < PROBLEM_RATIO * limit_bytes

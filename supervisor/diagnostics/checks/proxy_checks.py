@@ -12,6 +12,7 @@ from pycluster.supervisor.diagnostics.checks.resource_checks import (
     client_limit_finding,
     configured_maxclients,
 )
+from pycluster.supervisor.monitoring.node_problems import RECENT_REFUSAL_S
 from pycluster.supervisor.wording import join_truncated, pluralize
 
 UTILIZATION_MAX = 0.85
@@ -32,11 +33,18 @@ def check_proxy_ports(
     total = sum(counts.values())
     for port, stats in stats_by_port.items():
         where, limit = f"port {port}", configured_maxclients(cluster.config, targets.get(port, 0))
+        is_proxy_full = 0 < stats.get("clients_max", 0) <= total
         if counts[port] >= limit:
             yield client_limit_finding(cluster, where, limit, f"new clients of {where}", is_lowered=False)
-        elif 0 < stats.get("clients_max", 0) <= total and port == max(counts, key=counts.__getitem__):
+        elif is_proxy_full and port == max(counts, key=counts.__getitem__):
             affects = f"new clients of all ports of the proxy; {where} has {counts[port]} of its connections"
             yield client_limit_finding(cluster, where, total, affects, is_lowered=True)
+        elif stats.get("rejection_age_s", RECENT_REFUSAL_S) < RECENT_REFUSAL_S and not is_proxy_full:
+            is_lowered = 0 < stats.get("clients_max", 0) < limit
+            limit, affects = stats["clients_max"] if is_lowered else limit, f"new clients of {where}"
+            yield client_limit_finding(
+                cluster, where, limit, affects, is_lowered=is_lowered, is_reached=False
+            )
         if count := stats.get("panics", 0):
             problem = (
                 f"has closed {pluralize(count, 'connection')} after an internal error (panic) in the proxy"

@@ -34,7 +34,12 @@ from pycluster.supervisor.directory.node_settings import shard_settings
 from pycluster.supervisor.hints import program_name
 from pycluster.supervisor.monitoring.data_files import describe_disk_problem
 from pycluster.supervisor.monitoring.node_info import NodeInfo
-from pycluster.supervisor.monitoring.node_problems import COORDINATION_SETTING, SyncFault, aof_problem
+from pycluster.supervisor.monitoring.node_problems import (
+    COORDINATION_SETTING,
+    RECENT_REFUSAL_S,
+    SyncFault,
+    aof_problem,
+)
 from pycluster.supervisor.monitoring.report.limits import describe_size
 from pycluster.supervisor.processes.shutdown.nodes import disk_problem, is_disk_full
 from pycluster.supervisor.wording import join_truncated
@@ -86,12 +91,41 @@ def check_resources(cluster: CheckContext, cluster_path: Path) -> Iterator[Findi
             remedy = _retry_write_remedy(config, plan, reply, cluster.format_cmd)
             refuses_writes = reply.info.get("aof_last_write_status") == "err"
             affects = impact(operations="writes" if refuses_writes else "the durability")
-            yield Finding("trouble", plan.name, problem, remedy, affects, symptom_of=_disk_of(config))
-        if 0 < (limit := reply.number("maxclients")) <= reply.number("application_clients"):
-            affects = f"new clients of port {plan.plain_port or plan.port}"
-            is_lowered = limit < configured_maxclients(config, plan.plain_port)
-            yield client_limit_finding(cluster, plan.name, limit, affects, is_lowered=is_lowered)
+            finding = Finding("trouble", plan.name, problem, remedy, affects, symptom_of=_disk_of(config))
+            yield attrs.evolve(finding, is_fault=bool(reply.problems.disk))
+        yield from _check_refusals(cluster, plan, reply)
     yield from check_node_memory(cluster, total_memory_bytes(config.supervisor_pid))
+
+
+def _check_refusals(cluster: CheckContext, plan: NodePlan, reply: NodeInfo) -> Iterator[Finding]:
+    """Report the connections that a node refuses, and the writes that it refuses without being full."""
+    limit = reply.number("maxclients")
+    is_reached = 0 < limit <= reply.number("application_clients")
+    if is_reached or reply.problems.has_rejected_clients:
+        affects = f"new clients of port {plan.plain_port or plan.port}"
+        is_lowered = limit < configured_maxclients(cluster.config, plan.plain_port)
+        yield client_limit_finding(
+            cluster, plan.name, limit, affects, is_lowered=is_lowered, is_reached=is_reached
+        )
+    if problem := reply.problems.oversized_write:
+        remedy = Remedy(
+            "send smaller values and transactions, or raise the limit that the client's error names"
+        )
+        affects = cluster.impact(plan.node_id, operations="large writes")
+        yield Finding("trouble", plan.name, problem, remedy, affects, is_fault=True)
+    if (problem := reply.problems.min_replicas) and (node := cluster.view.get(plan.node_id)):
+        replicas = cluster.view.replicas_of(node)
+        remedy = Remedy("wait until its replicas are in sync, or lower min-replicas-to-write")
+        if len(replicas) < reply.number("min_slaves_to_write"):
+            add = cluster.add_replica_remedy(node)
+            remedy = attrs.evolve(add, action=f"lower min-replicas-to-write, or {add.action}")
+        affects, causes = (
+            cluster.impact(plan.node_id, operations="writes"),
+            [each.node_id for each in replicas],
+        )
+        yield Finding(
+            "min-replicas", plan.name, problem, remedy, affects, symptom_of=(*causes,), is_fault=True
+        )
 
 
 def configured_maxclients(config: ClusterConfig, plain_port: int) -> int:
@@ -100,10 +134,12 @@ def configured_maxclients(config: ClusterConfig, plain_port: int) -> int:
 
 
 def client_limit_finding(
-    cluster: CheckContext, where: str, limit: int, affects: str, *, is_lowered: bool
+    cluster: CheckContext, where: str, limit: int, affects: str, *, is_lowered: bool, is_reached: bool = True
 ) -> Finding:
-    """Report a node or a port that has reached its limit, which may be lower than the setting."""
+    """Report a node or a port that is at its limit or recently was. The limit may be below the setting."""
     problem = f"refuses new connections, because it has reached maxclients ({limit})"
+    if not is_reached:
+        problem = f"has refused connections in the last {RECENT_REFUSAL_S} s; its maxclients is {limit}"
     action = "close the leaked connections that ss -tnp shows, or raise"
     remedy = Remedy(
         f"{action} the limit", cluster.format_cmd(f"config set maxclients {2 * limit}"), needs_supervisor=True
@@ -150,7 +186,9 @@ def check_node_memory(cluster: CheckContext, total_bytes: int) -> Iterator[Findi
                 remedy = _smallest_node_remedy(cluster, reply)
             problem += f"; it {excess}" if excess else ""
             affects = cluster.impact(plan.node_id, operations="writes")
-            yield Finding("trouble", plan.name, problem, remedy, affects)
+            yield Finding(
+                "trouble", plan.name, problem, remedy, affects, is_fault=bool(reply.problems.memory)
+            )
             continue
         if excess:
             restart = cluster.format_cmd(f"restart {plan.name}")

@@ -8,6 +8,7 @@ from typing import Any
 import attrs
 import trio
 
+from pycluster.cluster.messages.findings import Finding
 from pycluster.runtime import clock
 from pycluster.runtime.limited_log import LimitedLog
 from pycluster.runtime.parsing.info import PARSE_ERRORS
@@ -15,10 +16,13 @@ from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.diagnostics.findings_cache import FindingsCache
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.hints import format_absolute_command
 from pycluster.supervisor.metrics.console.keyspaces import keyspaces
 from pycluster.supervisor.metrics.console.lists import TOP_LISTS_QUERY, slowlog_entries, top_keys
+from pycluster.supervisor.metrics.console.notices import failover_notices
 from pycluster.supervisor.metrics.console.timeline import STEP_S, Timeline, point_between
 from pycluster.supervisor.metrics.credentials import Credentials, as_user
+from pycluster.supervisor.metrics.stats.overview import Overview
 from pycluster.supervisor.metrics.stats.poller import FIRST_INTERVAL_S, OverviewPoller
 from pycluster.supervisor.metrics.usage.port_sampler import Budget
 from pycluster.supervisor.metrics.usage.report import collect_usage
@@ -32,8 +36,11 @@ POLL_INTERVAL_S = 2.0
 VIEWER_TIMEOUT_S = 10.0
 """The page counts as closed after this long without a request."""
 NODE_TIMEOUT_S = 2.0
+SAMPLE_AGE_S_MAX = 2 * STEP_S
+"""An older sample means that polling fails or hangs."""
 EVENTS_MAX = 50
 PATTERNS_MAX = 15
+ADVISED_COMMANDS = ("status", "doctor", "history")
 
 
 class ClusterMonitor:
@@ -43,11 +50,14 @@ class ClusterMonitor:
         self._findings = findings
         self._poller = OverviewPoller(directory, timeout_s=NODE_TIMEOUT_S, events_max=EVENTS_MAX)
         # The member login passes the protected mode of other hosts. Each query then resets the user.
-        self._user_links = NodeConnections(NODE_TIMEOUT_S, as_member=True)
+        self._user_links = NodeConnections(NODE_TIMEOUT_S)
         self._usage_lock = trio.Lock()
         self._timeline = Timeline()
         self._last_point_sample: Sample[NodeInfo] | None = None
         self._page_data: dict[str, Any] = {}
+        self._overview = Overview(cluster_id="", rows=())
+        self._polled_s = float("-inf")
+        self._commands = {name: format_absolute_command(name, directory.path) for name in ADVISED_COMMANDS}
         self._has_data = trio.Event()
         self._last_request_s = float("-inf")
         self._page_requested = trio.Event()
@@ -78,11 +88,18 @@ class ClusterMonitor:
         self._last_request_s = trio.current_time()
         self._page_requested.set()
         await self._has_data.wait()
-        problems, state = await self._findings.problems(), self._page_data["state"]
+        problems = await self._findings.problems()
+        overview = attrs.evolve(self._overview, findings=tuple(problems))
         return {
+            **overview.to_plain(),
             **self._page_data,
-            "state": "degraded" if state == "ok" and any(each.degrades for each in problems) else state,
-            "troubles": [each.summary for each in problems],
+            "state": "unknown"
+            if overview.state == "ok" and not self._findings.is_current
+            else overview.state,
+            "is_stale": trio.current_time() - self._polled_s > SAMPLE_AGE_S_MAX,
+            "findings": [finding_fields(each) for each in problems],
+            "notices": failover_notices(self._poller.failovers, clock.unix_ms()),
+            "commands": self._commands,
             "now_ms": clock.unix_ms(),
             "step_s": STEP_S,
             "points": self._timeline.to_plain(),
@@ -112,23 +129,25 @@ class ClusterMonitor:
         await self._user_links.aclose()
 
     async def _poll(self) -> None:
-        sample, summary = await self._poller.poll()
+        sample, self._overview = await self._poller.poll()
+        self._polled_s, totals = trio.current_time(), keyspaces(self._overview.rows, sample.config)
         self._page_data = {
-            **summary.to_plain(),
-            "keyspaces": [
-                attrs.asdict(each)
-                for each in keyspaces(summary.rows, sample.config.port_numbers("memcached"))
-            ],
+            "sampled_ms": clock.unix_ms(),
+            "keyspaces": [attrs.asdict(each) for each in totals],
             "slots_of": {shard: " ".join(map(str, each.slots)) for shard, each in sample.primaries.items()},
             "events": [event_fields(each) for each in reversed(self._poller.events)],
         }
         self._has_data.set()
         before = self._last_point_sample = self._last_point_sample or sample
         if (seconds := sample.time_s - before.time_s) >= STEP_S:
-            self._timeline.add(
-                point_between(before.replies, sample, seconds, unix_s=clock.unix_ms() // 1_000)
-            )
+            point = point_between(before.replies, sample, seconds, unix_s=clock.unix_ms() // 1_000)
+            self._timeline.add(point, totals)
             self._last_point_sample = sample
+
+
+def finding_fields(finding: Finding) -> dict[str, str]:
+    """Serialize a finding for the page, without the errors that it quotes."""
+    return {"summary": finding.summary, "action": finding.remedy.action, "command": finding.command}
 
 
 def event_fields(event: ClusterEvent) -> dict[str, Any]:

@@ -18,6 +18,10 @@ from pycluster.supervisor.metrics.credentials import Credentials
 from pycluster.supervisor.metrics.host_header import is_allowed_host_header, own_hostnames
 from pycluster.supervisor.metrics.http_server import Request, Response
 
+HTML_TYPE = "text/html; charset=utf-8"
+FORM_CHALLENGE = {"WWW-Authenticate": 'Form realm="pycluster"'}
+"""Status 401 needs a challenge. Browsers open no dialog for this scheme."""
+
 
 class ConsoleSite:
     """Serves the console page and its data.
@@ -57,15 +61,12 @@ class ConsoleSite:
         authorization = request.headers.get("authorization", "")
         match result := await self._auth.authorize(authorization, request.peer):
             case AuthResult.DENIED | AuthResult.PROTECTED:
-                return result.refusal()
+                return self._refusal(request, result)
             case AuthResult.UNKNOWN:
-                text = (
-                    b"Cannot check your credentials, because no node is responding. Run `pycluster "
-                    b"status` for details.\n"
-                )
+                text = b"No node of this host is responding, so your login cannot be checked.\n"
                 return Response(body=text, status=HTTPStatus.SERVICE_UNAVAILABLE, headers={"Refresh": "2"})
         if request.path == "/":
-            return Response(body=self._page, content_type="text/html; charset=utf-8")
+            return Response(body=self._page, content_type=HTML_TYPE)
         # Always send AUTH, or a remote node might derive the user from this host's TLS certificate.
         credentials = Credentials.parse(authorization) or Credentials()
         if request.path == "/usage":
@@ -75,6 +76,14 @@ class ConsoleSite:
         return Response(
             body=json.dumps(data, separators=(",", ":")).encode(), content_type="application/json"
         )
+
+    def _refusal(self, request: Request, result: AuthResult) -> Response:
+        """Request a login. A browser gets the page's form, because its own dialog reports no failure."""
+        refusal = result.refusal()
+        if request.path == "/" and "text/html" in request.headers.get("accept", ""):
+            return attrs.evolve(refusal, body=self._page, content_type=HTML_TYPE, headers=FORM_CHALLENGE)
+        is_from_page = "x-requested-with" in request.headers
+        return attrs.evolve(refusal, headers=FORM_CHALLENGE) if is_from_page else refusal
 
     async def _usage_response(self, credentials: Credentials) -> Response:
         try:

@@ -5,6 +5,7 @@ from typing import Any
 
 import attrs
 
+from pycluster.cluster.messages.findings import Finding
 from pycluster.cluster.slots import SLOT_COUNT
 from pycluster.cluster.view import Health
 from pycluster.runtime.parsing.info import PARSE_ERRORS
@@ -26,7 +27,8 @@ EVENTS_MAX = 6
 class NodeRow:
     """One node's row. Unknown values are None, as is `lag_bytes` for a primary.
 
-    `maxmemory_bytes` is 0 without a limit. `evicted_keys` counts from the start of the node's process.
+    `maxmemory_bytes` is 0 without a limit, and `counted_bytes` is the memory that counts towards it.
+    `evicted_keys` counts from the start of the node's process.
     `compressed_raw_bytes` and `compressed_stored_bytes` are the two sizes of the compressed values.
     """
 
@@ -42,6 +44,9 @@ class NodeRow:
     clients: int | None = None
     lag_bytes: int | None = None
     maxmemory_bytes: int | None = None
+    counted_bytes: int | None = None
+    refuses_writes: bool = False
+    """Whether the node is full, and so refuses writes with OOM."""
     maxmemory_policy: str = ""
     keys: int | None = None
     evicted_keys: int | None = None
@@ -100,6 +105,8 @@ class Overview:
     proxies: tuple[ProxyRow, ...] = ()
     outage: str = ""
     """Why this host cannot serve: it has no lease, or it was removed. Empty otherwise."""
+    findings: tuple[Finding, ...] = ()
+    """The problems that `status` reports."""
 
     @property
     def state(self) -> str:
@@ -113,6 +120,7 @@ class Overview:
             all_nodes_ok
             and has_all_slots
             and not (self.waits or self.replication_stalls or self.index_faults)
+            and not any(each.degrades for each in self.findings)
             and self.bus_answers
             and self.has_supervisor
             and all(row.is_serving for row in self.proxies)
@@ -136,7 +144,8 @@ class Overview:
 
     def to_plain(self) -> dict[str, Any]:
         """Convert to JSON fields."""
-        return {"state": self.state, "clients": self.clients, **attrs.asdict(self)}
+        findings = [each.to_plain() for each in self.findings]
+        return {"state": self.state, "clients": self.clients, **attrs.asdict(self), "findings": findings}
 
     @property
     def clients(self) -> int:
@@ -147,8 +156,7 @@ class Overview:
     @property
     def headline(self) -> str:
         """The summary line with cluster-wide totals."""
-        # Count only primaries, as replicas re-execute the same commands.
-        rates = [row.rates for row in self.rows if row.rates is not None and row.role == "primary"]
+        rates = [row.rates for row in self.rows if row.rates is not None]
         hit_share = total_hit_share(rates)
         primaries = [row for row in self.rows if row.role == "primary"]
         memory = sum(row.memory_bytes or 0 for row in primaries)
@@ -169,15 +177,17 @@ class Overview:
     def render_lines(self, events: Sequence[str], *, width: int, height: int) -> list[str]:
         """Render one screen. If not all nodes fit, unhealthy nodes come first, then the busiest."""
         problems = [f"{row.name} {row.problem}" for row in self.rows if row.state == TROUBLED]
-        footer = [
-            *self.host_problems,
+        # The findings name the causes, but are seconds older than the rows.
+        problems = [each.summary for each in self.findings] or [
             *self.waits,
             *self.replication_stalls,
             *self.index_faults,
             *problems,
-            *events[-EVENTS_MAX:],
         ]
-        footer = [*footer[-max(height // 3, 1) :], *([self.outage] if self.outage else [])]
+        lines_max = max(height // 3, 1)
+        footer = [*self.host_problems, *problems][:lines_max]
+        footer += events[max(len(events) - min(EVENTS_MAX, lines_max - len(footer)), 0) :]
+        footer += [self.outage] if self.outage else []
         footer = ["", *footer] if footer else []
         if self.proxies:
             footer = ["", *table_lines(self.proxies, PROXY_COLUMNS, width=width), *footer]
@@ -242,9 +252,11 @@ def _build_node_row(
     primary_stats = sample.replies.get(primary.node_id) if primary else None
     state = LOADING if stats.is_loading else OK if stats.link in (None, "up") else SYNCING
     try:
-        problems = [stats.problems.disk, stats.problems.memory, stats.problems.link]
+        found = stats.problems
+        problems = [found.disk, found.memory, found.min_replicas, found.link]
+        is_full = bool(found.memory) and not found.is_coordination_full
     except PARSE_ERRORS as exc:
-        problems = [f"reports a malformed INFO field: {exc!r:.200}"]
+        problems, is_full = [f"reports a malformed INFO field: {exc!r:.200}"], False
     problem = " and ".join(filter(None, problems))
     return attrs.evolve(
         row,
@@ -255,6 +267,8 @@ def _build_node_row(
         clients=stats.number("application_clients"),
         lag_bytes=stats.lag_behind(primary_stats) if primary_stats else None,
         maxmemory_bytes=stats.number("maxmemory"),
+        counted_bytes=stats.counted_bytes,
+        refuses_writes=is_full,
         maxmemory_policy=stats.info.get("maxmemory_policy", ""),
         keys=stats.keys_count,
         evicted_keys=stats.number("evicted_keys"),

@@ -5,6 +5,7 @@ from collections import deque
 import attrs
 import trio
 
+from pycluster.cluster.history.record import FailoverRecord
 from pycluster.supervisor.diagnostics.event_watcher import EventWatcher
 from pycluster.supervisor.diagnostics.events import ClusterEvent
 from pycluster.supervisor.diagnostics.outage import find_outage
@@ -18,14 +19,19 @@ from pycluster.supervisor.monitoring.sample import Sample
 
 FIRST_INTERVAL_S = 0.5
 """Interval between the first two samples, from which the initial rates are computed."""
+FAILOVERS_MAX = 1_000
 
 
 class OverviewPoller:
-    """Builds an overview from each two consecutive samples, and retains the last `events_max` events."""
+    """Builds an overview from each two consecutive samples, and retains the last `events_max` events.
+
+    `failovers` holds the changes of primary separately, so that other events cannot displace them.
+    """
 
     def __init__(self, directory: ClusterDirectory, *, timeout_s: float, events_max: int) -> None:
         self.collector = Collector(directory, ACTIVITY_QUERY, timeout_s=timeout_s, include_remote=True)
         self.events: deque[ClusterEvent] = deque(maxlen=events_max)
+        self.failovers: deque[FailoverRecord] = deque(maxlen=FAILOVERS_MAX)
         self._directory = directory
         self._watcher = EventWatcher(directory)
         self._previous: Sample[NodeInfo] | None = None
@@ -34,7 +40,8 @@ class OverviewPoller:
         """Return a new sample and its overview. Raises like `Collector.collect`."""
         while True:
             sample = await self.collector.collect()
-            self.events.extend(await self._watcher.poll())
+            self.events.extend(events := await self._watcher.poll())
+            self.failovers.extend(each.failover for each in events if each.failover)
             before, self._previous = self._previous, sample
             # Rates need a second sample, but there is no point in waiting for it if no node responds.
             if before is not None or not sample.replies:

@@ -13,8 +13,12 @@ MONITORING_COMMANDS = frozenset({
     *("auth", "ping", "info", "cluster|info", "cluster|nodes", "latency|histogram", "latency|latest"),
     *("reset", "config|get", "slowlog|get", "commandlog|len", "hotkeys|top", "replconf", "psync"),
     *("hotkeys|sample", "memory|compression-estimate", "cluster|myid", "cluster|slot-stats", "acl|list"),
+    "acl|getuser",
 })  # fmt: skip
 """Monitoring and replication commands, which are excluded from the rates and the console's slow log."""
+READS_FIELD = "total_readonly_commands"
+FOLLOWER_PROBE = "memory|usage"
+"""The read-only command with which each diagnosis looks for followers. It is excluded from the rates."""
 
 
 @attrs.frozen(kw_only=True)
@@ -22,7 +26,7 @@ class Rates:
     """A node's activity between two samples.
 
     Attributes:
-        ops_per_s: Commands per second.
+        ops_per_s: The commands of clients per second, without those that a replica replays.
         reads_per_s: Key lookups per second.
         hit_share: The hit ratio from 0 to 1; None if there were no reads.
         p50_us: The median latency in microseconds; None if there were no commands.
@@ -52,10 +56,15 @@ class Rates:
 
         hits, misses = delta("keyspace_hits"), delta("keyspace_misses")
         calls = histogram_delta([(before, after)])
-        return cls(
+        if after.role == "replica":
+            # A node of release 0.9.0 counts only the lookups.
+            probes = _calls_of(after, FOLLOWER_PROBE) - _calls_of(before, FOLLOWER_PROBE)
+            ops = max(delta(READS_FIELD) - probes, 0) if READS_FIELD in after.info else hits + misses
+        else:
             # Without `latency-tracking` there are no per-command histograms.
-            ops_per_s=(sum(calls.values()) if after.histograms else delta("total_commands_processed"))
-            / max(seconds, 0.1),
+            ops = sum(calls.values()) if after.histograms else delta("total_commands_processed")
+        return cls(
+            ops_per_s=ops / max(seconds, 0.1),
             reads_per_s=(hits + misses) / max(seconds, 0.1),
             hit_share=hits / (hits + misses) if hits + misses else None,
             p50_us=percentile(calls, 0.5),
@@ -92,11 +101,15 @@ def histogram_delta(nodes: Iterable[tuple[NodeInfo | None, NodeInfo]]) -> dict[i
     calls: Counter[int] = Counter()
     for before, after in nodes:
         earlier = before.histograms if before and _is_same_incarnation(before, after) else {}
-        for command in after.histograms.keys() - MONITORING_COMMANDS:
+        for command in after.histograms.keys() - MONITORING_COMMANDS - {FOLLOWER_PROBE}:
             old = dict(_bucket_counts(earlier[command])) if command in earlier else {}
             for end, count in _bucket_counts(after.histograms[command]):
                 calls[end] += max(count - old.get(end, 0), 0)
     return dict(sorted(calls.items()))
+
+
+def _calls_of(node: NodeInfo | None, command: str) -> int:
+    return node.histograms[command].calls if node and command in node.histograms else 0
 
 
 def _is_same_incarnation(before: NodeInfo | None, after: NodeInfo) -> bool:

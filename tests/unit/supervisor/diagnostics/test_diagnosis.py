@@ -198,7 +198,7 @@ def test_shared_client_limit_names_the_fullest_port_and_any_loss_by_its_remedy(s
     [finding] = check_proxy_ports(
         cluster_with(config=attrs.evolve(CONFIG, settings={"save": save})), stats, 8
     )
-    assert (finding.where, finding.degrades) == ("port 6380", False)
+    assert (finding.where, finding.degrades) == ("port 6380", True)
     assert ("loses all data" in finding.remedy.action) == (not save)
 
 

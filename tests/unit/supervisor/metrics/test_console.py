@@ -3,14 +3,21 @@
 import re
 from collections.abc import Sequence
 from importlib import resources
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import attrs
 import pytest
+import trio
+from trio.testing import MockClock
 from unit.supervisor.samples import sample_of
 
+from pycluster.cluster.history.record import FailoverRecord
+from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.supervisor.changes.checks.ports import parse_console_port
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.diagnostics.events import ClusterEvent
+from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.duties.follower_reports import EXISTS_QUERY
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.metrics.console.keyspaces import Keyspace, keyspaces
@@ -20,12 +27,14 @@ from pycluster.supervisor.metrics.console.lists import (
     slowlog_entries,
     top_keys,
 )
-from pycluster.supervisor.metrics.console.monitor import event_fields
+from pycluster.supervisor.metrics.console.monitor import ClusterMonitor, event_fields
+from pycluster.supervisor.metrics.console.notices import failover_notices
 from pycluster.supervisor.metrics.console.site import content_security_policy
 from pycluster.supervisor.metrics.console.timeline import POINTS_MAX, Point, Timeline, point_between
 from pycluster.supervisor.metrics.host_header import is_allowed_host_header
-from pycluster.supervisor.metrics.stats.overview import NodeRow
-from pycluster.supervisor.metrics.stats.rates import Rates
+from pycluster.supervisor.metrics.stats.overview import NodeRow, Overview, build_overview
+from pycluster.supervisor.metrics.stats.poller import OverviewPoller
+from pycluster.supervisor.metrics.stats.rates import READS_FIELD, Rates
 from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
 from pycluster.supervisor.monitoring.queries import METRICS_QUERY, STATUS_QUERY
 from pycluster.supervisor.monitoring.sample import Sample
@@ -51,14 +60,25 @@ def test_timeline_point_aggregates_activity_since_the_previous_sample() -> None:
         unix_s=5,
         ops_per_s=20,
         hit_share=1,
-        memory_bytes=1000,
         p50_us=point.p50_us,
         p99_us=point.p99_us,
-        maxmemory_bytes=4000,
         keys=7,
         evictions_per_s=10,
     )
     assert 1 <= (point.p50_us or 0) < (point.p99_us or 0) <= 2
+
+
+@pytest.mark.parametrize(
+    ("fields", "ops_per_s"), [({READS_FIELD: "20"}, 2), ({}, 5)], ids=["current", "0.9.0"]
+)
+def test_reads_at_a_replica_count_but_its_replayed_writes_do_not(
+    fields: dict[str, str], ops_per_s: int
+) -> None:
+    replica = node_stats("slave", calls=9_000, hits=50)
+    now = sample_of(CONFIG, node_stats(), attrs.evolve(replica, info={**replica.info, **fields}))
+    point = point_between({}, now, 10, unix_s=5)
+    assert (point.ops_per_s, point.hit_share, point.keys) == (ops_per_s, 1, 7)
+    assert f"{ops_per_s} ops/s  100% hits" in build_overview({}, now, 10).headline
 
 
 def test_timeline_point_is_empty_when_no_primary_responds() -> None:
@@ -84,10 +104,79 @@ def test_keyspaces_aggregate_their_primaries() -> None:
         *(row, row, attrs.evolve(row, role="replica")),
         NodeRow(name="", role="primary", shard="", plain_port=6379, state="down"),
     ]
-    cluster, plain, memcached = keyspaces(rows, [11211])
-    assert attrs.astuple(cluster) == ("cluster", 10, 20, 40, "allkeys-lru", 6, 4, 18, 8)
+    ports = {"memcached": (11211,), "cache": (6380,)}
+    cluster, plain, memcached = keyspaces(rows, Mock(port_numbers=ports.get))
+    totals = (10, 20, 40, "allkeys-lru", 6, 4, 18, 8, 0, "evicting")
+    assert attrs.astuple(cluster) == ("cluster and cache port 6380", *totals)
     assert plain == Keyspace(name="port 6379")
     assert (memcached.name, memcached.keys, memcached.maxmemory_bytes) == ("memcached port 11211", 5, 0)
+
+
+def test_each_keyspace_has_its_own_memory_series_and_fullness() -> None:
+    rates = Rates(ops_per_s=0, reads_per_s=0, hit_share=None, p50_us=None, p99_us=None)
+    row = NodeRow(name="", role="primary", shard="", rates=rates, maxmemory_bytes=100, evicted_keys=1)
+    rows = [
+        attrs.evolve(row, counted_bytes=99),
+        attrs.evolve(row, plain_port=6379, counted_bytes=10),
+        attrs.evolve(row, plain_port=6381, counted_bytes=86, refuses_writes=True),
+    ]
+    totals, timeline = keyspaces(rows, CONFIG), Timeline()
+    assert [each.fullness for each in totals] == ["evicting", "", "refusing"]
+    timeline.add(Point(unix_s=1), totals[:1])
+    timeline.add(Point(unix_s=2), totals)
+    series = timeline.to_plain()
+    assert (series["memory of cluster"], series["memory of port 6379"]) == ([99, 99], [None, 10])
+
+
+@pytest.mark.parametrize(
+    ("reason", "lost_bytes", "age_hours", "expected"),
+    [
+        ("exited", 0, 0, "because 7000 exited. No writes were lost."),
+        ("exited", 0, 2, None),
+        ("hung", 12, 2, "because 7000 hung. 12 B of writes were lost."),
+        ("not heard", None, 23, "because 7000 was unreachable. Writes may have been lost."),
+        ("not heard", None, 25, None),
+        ("handed over", 0, 0, None),
+    ],
+)
+def test_notices_cover_unplanned_failovers_and_losses(
+    reason: str, lost_bytes: int | None, age_hours: int, expected: str | None
+) -> None:
+    failover = FailoverRecord(
+        unix_ms=0,
+        slots="0-9",
+        reason=reason,
+        before="7000",
+        after="7001",
+        lost_bytes=lost_bytes,
+        offsets={},
+        decided_ms=0,
+        counted_ms=0,
+    )
+    texts = [each["text"] for each in failover_notices([failover], age_hours * 3_600_000)]
+    assert texts == ([f"7001 became the primary of slots 0-9 {expected}"] if expected else [])
+
+
+async def test_page_data_is_healthy_only_with_a_current_diagnosis(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    healthy = Overview(cluster_id="c", rows=(NodeRow(name="7000", role="primary", shard="", slots=16384),))
+    monkeypatch.setattr(OverviewPoller, "poll", AsyncMock(return_value=(sample_of(CONFIG), healthy)))
+    findings = Mock(problems=AsyncMock(return_value=[]), is_current=False)
+    monitor = ClusterMonitor(ClusterDirectory(tmp_path), findings)
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(monitor.run)
+        assert (await monitor.latest_stats())["state"] == "unknown"
+        findings.is_current = True
+        assert (await monitor.latest_stats()).items() >= {"state": "ok", "is_stale": False}.items()
+        tasks.cancel_scope.cancel()
+    remedy = Remedy("restart it", "restart")
+    findings.problems.return_value = [Finding("trouble", "7000", "fails: payroll:7", remedy, is_fault=True)]
+    autojump_clock.jump(60)
+    data = await monitor.latest_stats()
+    assert (data["state"], data["is_stale"]) == ("degraded", True)
+    assert data["findings"] == [{"summary": "7000: fails", "action": "restart it", "command": "restart"}]
+    assert data["commands"]["doctor"].endswith(f" doctor --dir {tmp_path}")
 
 
 def parse_top_lists(replies: Sequence[object]) -> NodeTopLists:

@@ -41,6 +41,9 @@ FIELDS = {
     "cmdstat_get": "calls=1,usec=1,rejected_calls=0,failed_calls=0",
     "latency_percentiles_usec_get": "p50=1.0",
     "errorstat_ERR": "count=1",
+    "last_oom_error": "age=1,maxmemory=2000,dataset=900",
+    "last_rejected_connection": "age=1",
+    "min_slaves_to_write": "1",
     "cluster_enabled": "1",
     "db0": "keys=1,expires=0,avg_ttl=0",
 }

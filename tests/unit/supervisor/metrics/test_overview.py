@@ -11,13 +11,14 @@ from pycluster.supervisor.metrics.stats.overview import (
     format_latency,
     format_number,
 )
-from pycluster.supervisor.metrics.stats.rates import Rates, percentile
+from pycluster.supervisor.metrics.stats.rates import FOLLOWER_PROBE, Rates, percentile
 from pycluster.supervisor.monitoring.node_info import Histogram, NodeInfo
 
 
 def node_stats(run_id: str = "one", *, calls: int = 0, hits: int = 0, misses: int = 0) -> NodeInfo:
     info = {"run_id": run_id, "uptime_in_seconds": "10", "keyspace_hits": hits, "keyspace_misses": misses}
     histograms = {"get": Histogram(calls, ((4, calls),)), "info": Histogram(99, ((1_000, 99),))}
+    histograms[FOLLOWER_PROBE] = Histogram(calls, ((8, calls),))
     return NodeInfo(info={name: str(value) for name, value in info.items()}, histograms=histograms)
 
 
