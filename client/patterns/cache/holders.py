@@ -34,8 +34,8 @@ def may_hold_connection(*, ignores_autocommit: bool = False) -> bool:
     if any(check() for check in transaction_checks.copy()):
         return True
     # A session can move between threads and tasks unnoticed, so any checkout may be the caller's.
-    others = _running_loaders - {_own_loader.get()}
-    if not others.issuperset(_checkouts.copy().values()):
+    own = _own_loader.get()
+    if any(loader is own or loader not in _running_loaders for loader in _checkouts.copy().values()):
         return True
     known_drivers = set(_sqlalchemy_drivers)
     for wrapper in _django_connections():

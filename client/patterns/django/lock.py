@@ -21,8 +21,22 @@ from pycluster.client.patterns.steps.steps import Steps
 LOCK_TTL_DEFAULT_S: Final = 10.0
 _WAIT_S_MAX: Final = SECONDS_MAX - 1
 
+
+class _CallersLocks(set[Held]):
+    """Keeps the acquisitions of a task or thread alive."""
+
+    _prune_at_size = 0
+
+    def keep(self, held: Held) -> None:
+        """Add an acquisition. Whenever the set has doubled, drop those that are lost or have expired."""
+        if len(self) >= self._prune_at_size:
+            self.difference_update([one for one in self if not one._is_valid()])
+            self._prune_at_size = 2 * len(self)
+        self.add(held)
+
+
 _thread_state: Final = ThreadLocal()
-_task_locks: Final[weakref.WeakKeyDictionary[asyncio.Task[Any], set[Held]]] = weakref.WeakKeyDictionary()
+_task_locks: Final[weakref.WeakKeyDictionary[asyncio.Task[Any], _CallersLocks]] = weakref.WeakKeyDictionary()
 
 
 def lock_settings(timeout: Any, blocking_timeout: Any, others: Mapping[str, Any]) -> dict[str, Any]:
@@ -41,16 +55,16 @@ def _wait_s(blocking_timeout: Any) -> float:
     return min(max(to_seconds(blocking_timeout), 0), _WAIT_S_MAX)
 
 
-def _callers_locks() -> set[Held]:
+def _callers_locks() -> _CallersLocks:
     """Return the set that keeps acquisitions alive until the current task, or else thread, has finished."""
     if asyncio_loop() is None or (task := asyncio.current_task()) is None:
         if not hasattr(_thread_state, "locks"):
-            _thread_state.locks = set()
-        locks: set[Held] = _thread_state.locks
+            _thread_state.locks = _CallersLocks()
+        locks: _CallersLocks = _thread_state.locks
         return locks
     if task not in _task_locks:
         task.add_done_callback(lambda done: _task_locks.pop(done, None))
-    return _task_locks.setdefault(task, set())
+    return _task_locks.setdefault(task, _CallersLocks())
 
 
 class _Ownership:
@@ -106,9 +120,7 @@ class _Ownership:
         caller can release the lock through the lock object or through ``held``.
         """
         if self._renewing_client is not None and held.owner:
-            locks = _callers_locks()
-            locks -= {one for one in locks if not one._is_valid()}  # lost, or released by another caller
-            locks.add(held)
+            _callers_locks().keep(held)
             start_renewal(self._renewing_client, self._steps, held)
 
     def end(self, held: Held | None) -> None:

@@ -27,6 +27,8 @@ running_loads: ContextVar[tuple[Load, ...]] = ContextVar("running_loads", defaul
 """The caller's loads, outermost first. Tasks that a loader starts inherit them."""
 process_loads: Final[set[Load]] = set()
 """The running loads of all threads and tasks. If it is empty, a hit skips the checks for enclosing loads."""
+_declared_by_thread: Final[dict[int, set[Load]]] = {}
+"""The running loads that have declared rows, by the thread that has started them."""
 
 THREAD_ATTRIBUTE: Final = "_pycluster_loads"
 """The name of the thread attribute that holds the loads which started the thread or its current job."""
@@ -84,11 +86,17 @@ class Load:
         self._outer = running_loads.get()
         running_loads.set((*self._outer, self))
         process_loads.add(self)
+        if self.declared:
+            _declared_by_thread.setdefault(self.thread_id, set()).add(self)
         return self
 
     def __exit__(self, *exc_info: object) -> None:
         running_loads.set(self._outer)
         process_loads.discard(self)
+        if self.declared and (loads := _declared_by_thread.get(self.thread_id)) is not None:
+            loads.discard(self)
+            if not loads:
+                _declared_by_thread.pop(self.thread_id, None)
         if self.writing and not self.problem:
             self.problem = "its loader has used a transaction that may have written, or left a cursor open"
         elif not all(self.search_paths.values()) and not self.problem:
@@ -171,8 +179,10 @@ def may_work_for_other_thread() -> bool:
     """Return whether another thread or greenlet runs a load that has declared rows and is not in the caller's
     context.
     """
-    own, thread_id = running_loads.get(), None if "gevent" in sys.modules else threading.get_ident()
-    return any(one.declared and one.thread_id != thread_id and one not in own for one in process_loads.copy())
+    if not _declared_by_thread:
+        return False
+    own, thread_id = {*running_loads.get()}, None if "gevent" in sys.modules else threading.get_ident()
+    return any(one != thread_id and not loads <= own for one, loads in _declared_by_thread.copy().items())
 
 
 def detached_loads() -> list[Load]:

@@ -2,6 +2,7 @@
 
 import sys
 import threading
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
@@ -70,7 +71,9 @@ class NearStore:
         self._init_tables()
 
     def _init_tables(self) -> None:
-        self._entries: dict[str, NearEntry] = {}
+        # A dict finds its first key only after skipping all keys that were removed since its last resize.
+        self._entries: OrderedDict[str, NearEntry] = OrderedDict()
+        self._find = self._entries.get  # as fast as the method of a plain dict
         self._by_key: dict[str, set[NearEntry]] = {}
         self._size_bytes = 0
         # Reentrant, because a finalizer or a signal handler may write to the cache, which calls `drop`.
@@ -82,7 +85,7 @@ class NearStore:
         """Return the value of a key, or :data:`MISSING`. The copy must match ``variant``, if given."""
         if not IS_CURRENT[0]:
             check_fork()
-        entry = self._entries.get(key) or self._entries.get(canonical_key(key))
+        entry = self._find(key) or self._find(canonical_key(key))
         if entry is None or read_clock() >= entry.until_ns:
             return MISSING
         if entry.variant != variant and variant is not None:
@@ -163,14 +166,13 @@ class NearStore:
     def _evict_one(self) -> None:
         """Evict one copy with the second-chance algorithm: the oldest that has not been read recently."""
         for _ in range(len(self._entries)):
-            key = next(iter(self._entries))
-            entry = self._entries.pop(key)
+            key, entry = self._entries.popitem(last=False)
             if not entry.used:
                 break
             entry.used = False
             self._entries[key] = entry
         else:
-            entry = self._entries.pop(next(iter(self._entries)))
+            _, entry = self._entries.popitem(last=False)
         self._unregister(entry)
 
     def _unregister(self, entry: NearEntry) -> None:

@@ -107,6 +107,33 @@ def test_child_proceeds_although_another_thread_held_a_lock_before_the_fork(case
     assert (done.stdout, done.stderr) == ("0\n", "")
 
 
+def test_renewer_leaves_no_waiter_in_the_interpreter_of_a_child():
+    """Unlike `c_fork`, uWSGI keeps the table of waiters, which points into the stacks of other threads."""
+    program = """
+import _thread, ctypes, json, os, signal, threading, types
+from support import forks
+from pycluster.client.patterns.steps import renewer
+forks.ctypes = types.SimpleNamespace(
+    PyDLL=ctypes.PyDLL, pythonapi=types.SimpleNamespace(_PyParkingLot_AfterFork=int)
+)
+renewer.RENEWER.start(owner := threading.Event(), threading.Event.set, 600_000)
+if forks.c_fork() == 0:
+    signal.alarm(120)
+    locks, done = [threading.Lock() for _ in range(1_000)], threading.Event()
+    assert all(lock.acquire() and not lock.acquire(timeout=1e-4) for lock in locks)
+    _thread.start_new_thread(lambda: (json.loads("[" * 200 + "]" * 200), done.set()), ())  # reuses the stack
+    done.wait()
+    for lock in locks:
+        lock.release()  # searches the table
+    os._exit(0)
+print(os.wait()[1])
+"""
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, cwd=CHECKOUT / "tests"
+    )
+    assert (done.stdout, done.stderr) == ("0\n", "")
+
+
 def test_renewer_leaves_no_thread_for_a_fork_by_uwsgi():
     program = """
 import sys, threading, time, types
