@@ -176,6 +176,14 @@ def test_only_new_names_wait_for_other_nodes_and_pipelined_ones_wait_together(
         assert first.frames(1)[0].items[-1].text == b"hello"
 
 
+def test_sunsubscribe_does_not_repeat_the_other_subscriptions(cluster: ProxiedCluster) -> None:
+    with Wire(cluster.port) as wire, connect(cluster.primary_of("a").port) as node:
+        wire.exchange(commands("SSUBSCRIBE {a}1", "SSUBSCRIBE {a}2", "SSUBSCRIBE {a}3"))
+        node.config_resetstat()
+        wire.exchange(commands("SUNSUBSCRIBE {a}1", "SUNSUBSCRIBE {a}2"))
+        assert "cmdstat_ssubscribe" not in node.info("commandstats")
+
+
 def test_channel_name_that_cannot_reach_the_other_nodes_is_refused(cluster: ProxiedCluster) -> None:
     with Wire(cluster.port) as wire:
         reply = wire.call(b"SUBSCRIBE", b"short", b"x" * ((12 << 20) + 1))

@@ -44,6 +44,8 @@ pub(crate) struct Subscriptions {
     pub(super) home_shard_id: Option<u64>,
     /// While a subscription awaits its confirmation, the messages that must follow it.
     early: Option<EarlyMessages>,
+    /// While SUNSUBSCRIBE awaits its confirmation, the shard channels that the nodes have dropped for any reason.
+    dropped: Option<Vec<Vec<u8>>>,
 }
 
 #[derive(Default)]
@@ -62,6 +64,14 @@ impl Subscriptions {
     #[inline]
     pub(crate) fn held_bytes(&self) -> usize {
         self.early.as_ref().map_or(0, |early| early.bytes)
+    }
+
+    /// Handles a node's `sunsubscribe`. Unless the client has requested it, the node has given up the channel's slot.
+    fn handle_drop(&mut self, name: &[u8]) {
+        match &mut self.dropped {
+            Some(dropped) => dropped.push(name.to_vec()),
+            None => self.needs_restore |= self.names[SubscriptionKind::Shard as usize].contains(name),
+        }
     }
 
     /// Returns the count that a confirmation reports. Shard channels are counted separately.
@@ -92,6 +102,7 @@ pub(super) fn push(
     subscriptions.home_shard_id = subscriptions.home_shard_id.or_else(|| home_shard_id(backend));
     if !is_pipelined {
         subscriptions.early = subscribes.then(EarlyMessages::default);
+        subscriptions.dropped = (!subscribes && kind == SubscriptionKind::Shard).then(Vec::new);
     }
     let names = if args.len() > 1 {
         args.skip(1).to_vec()
@@ -247,6 +258,9 @@ pub(super) fn complete_unsubscribe(
     for name in names {
         confirm(client, kind, message_type, Some(name), |names| _ = names.swap_remove(name));
     }
+    if let Some(subscriptions) = client.subscriptions_mut() {
+        subscriptions.dropped.take().into_iter().flatten().for_each(|name| subscriptions.handle_drop(&name));
+    }
     close_if_unsubscribed(client, backend);
 }
 
@@ -263,11 +277,7 @@ pub(crate) fn deliver_message(client: &mut Client, frame: &[u8], is_from_home: b
         b"message" => (SubscriptionKind::Channel, name),
         b"pmessage" => (SubscriptionKind::Pattern, fields.next().unwrap_or_default()),
         b"smessage" => (SubscriptionKind::Shard, name),
-        // The node has given up the slot of a shard channel.
-        b"sunsubscribe" => {
-            subscriptions.needs_restore |= subscriptions.names(SubscriptionKind::Shard).contains(name);
-            return;
-        }
+        b"sunsubscribe" => return subscriptions.handle_drop(name),
         _ => return,
     };
     // A published message reaches every node that has a matching subscription.
