@@ -292,7 +292,7 @@ def _record_codec(kind: type[attrs.AttrsInstance]) -> Codec:
 
 
 def _decode_items(plain: dict[str, Any], codecs: Mapping[str, Codec], path_format: str) -> dict[str, Any]:
-    # Format the path only on an error. Formatting a path for every item used to dominate the time to decode a
+    # Format the path only on an error, because a path for every item would dominate the time to decode a
     # large view.
     values: dict[str, Any] = {}
     key = ""

@@ -1,7 +1,8 @@
 """The pure-Python implementation of the accelerator, which defines its behaviour.
 
-Each module has a counterpart of the same name in `../src`. The native code handles only common, valid input.
-For any other input it calls the function in this package, so both implementations raise the same errors.
+Each module has a counterpart of the same name in `crates/accelerator/src/`. The native code handles only
+common, valid input. For any other input it calls the function in this package, so both implementations raise
+the same errors.
 """
 
 from pycluster.client.protocol.accelerator.pure.commands import PackedCommands
