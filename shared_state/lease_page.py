@@ -18,7 +18,8 @@ RECENT_EXPIRIES_MAX = 5
 # The indexes of the header's 64-bit fields, after the expiry time and the selector of the error message.
 _WAIT, _EXPIRY_COUNT, _RECENT_EXPIRIES = 2, 3, 4
 _COVERS_READS = _RECENT_EXPIRIES + RECENT_EXPIRIES_MAX
-_HEADER_BYTES = 8 * (_COVERS_READS + 1)
+_COVERS_MESSAGES = _COVERS_READS + 1
+_HEADER_BYTES = 8 * (_COVERS_MESSAGES + 1)
 
 
 class LeasePage:
@@ -65,9 +66,9 @@ class LeasePage:
         """Set how long after the expiry requests wait for a renewal before they fail."""
         self._header[_WAIT] = wait_ms
 
-    def set_covers_reads(self, covers_reads: bool) -> None:
-        """Set whether reads fail too once requests no longer wait for a renewal."""
-        self._header[_COVERS_READS] = covers_reads
+    def set_coverage(self, *, reads: bool, messages: bool) -> None:
+        """Set whether reads and pub/sub fail too once requests no longer wait for a renewal."""
+        self._header[_COVERS_READS], self._header[_COVERS_MESSAGES] = reads, messages
 
     def record_expiry(self) -> None:
         """Count the expiry of the current lease."""

@@ -70,7 +70,8 @@ class SharedLease:
             is_member = host.host_id in host.cluster_map.hosts_by_id
             self._page.set_wait(self._node_timeout_ms if is_member else 0)
             # Of two hosts, only one votes. Its loss would otherwise stop the reads on both.
-            self._page.set_covers_reads(not is_member or len(host.cluster_map.hosts_by_id) > 2)
+            others = len(host.cluster_map.hosts_by_id) - 1
+            self._page.set_coverage(reads=not is_member or others > 1, messages=not is_member or others > 0)
             self._page.set_error_message(
                 self.withheld_reason
                 or lease_expired_message(host.cluster_map, host.host_id, unix_ms if is_expired else None)

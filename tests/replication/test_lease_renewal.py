@@ -142,7 +142,7 @@ def test_queued_transaction_waits_for_the_renewal(
 
 
 def lose_lease(page: LeasePage, *, covers_reads: bool = True) -> None:
-    page.set_covers_reads(covers_reads)
+    page.set_coverage(reads=covers_reads, messages=True)
     page.set_wait(1)
     page.write(1)
 
@@ -158,12 +158,13 @@ def test_cut_off_primary_refuses_reads_once_the_lease_is_lost(
         reader.execute_command(*read.split())
 
 
+@pytest.mark.parametrize("host_count", [2, 3])
 def test_cut_off_node_disconnects_its_subscribers_and_refuses_pubsub(
-    page: LeasePage, node: ServedEngine, writer: socket.socket
+    page: LeasePage, node: ServedEngine, writer: socket.socket, host_count: int
 ) -> None:
     writer.sendall(b"SUBSCRIBE news\r\n")
     assert b"subscribe" in writer.recv(100)
-    lose_lease(page)
+    lose_lease(page, covers_reads=host_count > 2)
     assert writer.recv(100) == b""
     for command in ("PUBLISH news x", "SPUBLISH news x", "SUBSCRIBE news"):
         with node.client() as client, pytest.raises(redis.ResponseError, match="cut off"):

@@ -30,7 +30,9 @@ struct LeasePage {
     _statistics: [AtomicU64; 6],
     /// Not 0 if reads need the lease once it is lost.
     covers_reads: AtomicU64,
-    _unused: [AtomicU8; ERROR_TEXT_BYTES - 80],
+    /// Not 0 if pub/sub needs the lease once it is lost.
+    covers_messages: AtomicU64,
+    _unused: [AtomicU8; ERROR_TEXT_BYTES - 88],
     /// The NUL-terminated error text that clients get while the lease is expired, double-buffered.
     texts: [[AtomicU8; ERROR_TEXT_BYTES]; 2],
 }
@@ -106,6 +108,11 @@ impl Lease {
     /// Returns whether the lease is lost in a cluster whose other hosts may serve this host's shards by now.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_lost() && self.page().is_some_and(|page| page.covers_reads.load(Relaxed) != 0)
+    }
+
+    /// Returns whether the lease is lost in a cluster whose other hosts may have subscribers.
+    pub(crate) fn is_cut_off_from_subscribers(&self) -> bool {
+        self.is_lost() && self.page().is_some_and(|page| page.covers_messages.load(Relaxed) != 0)
     }
 
     /// Returns whether the lease had expired at the last [`Lease::refresh`]. If so, this host's primaries

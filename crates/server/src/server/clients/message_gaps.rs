@@ -61,7 +61,7 @@ impl Server {
     }
 
     pub(super) fn is_cut_off_from_messages(&self) -> bool {
-        self.ownership.lease.is_cut_off() && !self.config.cluster_allow_reads_when_down
+        self.ownership.lease.is_cut_off_from_subscribers() && !self.config.cluster_allow_reads_when_down
     }
 
     fn disconnect_subscribers_if(
