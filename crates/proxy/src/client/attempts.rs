@@ -110,17 +110,23 @@ impl Client {
         self.fail(backend, index, &text, false);
     }
 
-    /// Handles the loss of the link that carried an operation. `is_final` means that the time is up.
+    /// Handles the loss of the link that carried an operation. `sent_to` is the ID of the node that may have run it, and
+    /// `is_final` means that the time is up.
     pub(crate) fn lose_link(
         &mut self,
         backend: &mut Backend,
         index: usize,
         cause: &str,
-        may_have_run: bool,
+        mut sent_to: Option<u64>,
         is_final: bool,
     ) {
         self.schedule.in_flight -= 1;
-        self.fail(backend, index, cause, may_have_run);
+        let operation = &mut self.batch.operations[index];
+        // The reply to a PUBLISH depends on whether that node has failed, so it waits as a retry does.
+        if operation.kind == Kind::Publish && sent_to.is_some() && !operation.details_mut().is_probe {
+            (operation.may_have_run, operation.details_mut().publishing_node) = (true, sent_to.take());
+        }
+        self.fail(backend, index, cause, sent_to.is_some());
         self.batch.operations[index].is_expired |= is_final;
     }
 
@@ -135,10 +141,7 @@ impl Client {
                 self.is_closing = true;
                 return self.batch.complete(index, b"");
             }
-            Kind::Unrepeatable if may_have_run => {
-                let text = format!("NOACK The reply was lost ({cause}); the command may have been executed");
-                return self.complete_with_error(index, text.as_bytes());
-            }
+            Kind::Unrepeatable if may_have_run => return self.complete_with_lost_reply(index, cause),
             _ => {}
         }
         let (now_us, timeout_us) = (backend.now_us(), backend.options.timeout_us);
@@ -159,6 +162,23 @@ impl Client {
         cause.clone_into(&mut operation.details_mut().failure);
         self.schedule.has_failures = true;
         backend.counters.retries += 1;
+    }
+
+    /// Completes a PUBLISH whose reply was lost, now that the node `primary` serves its shard. After a failover, the
+    /// subscribers have been disconnected. Otherwise they could miss the message unnoticed, so the client gets an error.
+    #[cold]
+    pub(super) fn complete_lost_publish(&mut self, index: usize, primary: u64) {
+        let details = self.batch.operations[index].details_mut();
+        if details.publishing_node.is_some_and(|node| node != primary) {
+            return self.batch.complete(index, b":0\r\n");
+        }
+        let cause = details.failure.clone();
+        self.complete_with_lost_reply(index, &cause);
+    }
+
+    fn complete_with_lost_reply(&mut self, index: usize, cause: &str) {
+        let text = format!("NOACK The reply was lost ({cause}); the command may have been executed");
+        self.complete_with_error(index, text.as_bytes());
     }
 
     pub(crate) fn complete_with_error(&mut self, index: usize, text: &[u8]) {

@@ -201,7 +201,7 @@ impl Client {
                 backend,
                 pending.operation as usize,
                 "an earlier command is being retried",
-                true,
+                Some(link.node_id),
                 false,
             );
         }

@@ -287,6 +287,7 @@ fn import_operation(batch: &mut Batch, record: OperationRecord, key_of: &impl Fn
                 ask: details.ask,
                 is_rerouted: details.is_rerouted,
                 is_probe: false,
+                publishing_node: None,
                 needs_disk: false,
                 failure: details.failure,
             })

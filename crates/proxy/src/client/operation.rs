@@ -133,6 +133,8 @@ pub(crate) struct Details {
     pub(crate) is_rerouted: bool,
     /// The attempt in flight only checks that the node serves a new link, and does not contain the command.
     pub(crate) is_probe: bool,
+    /// The node that was sent a PUBLISH whose reply is lost.
+    pub(crate) publishing_node: Option<u64>,
     /// A node has reported that the operation depends on its disk.
     pub(crate) needs_disk: bool,
     /// The reason why the latest attempt failed.

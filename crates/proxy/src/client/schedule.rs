@@ -310,6 +310,10 @@ impl Client {
             self.send_probe(backend, index, key);
             return false;
         }
+        if kind == Kind::Publish && self.batch.operations[index].may_have_run {
+            self.complete_lost_publish(index, backend.routes.nodes[node].id);
+            return true;
+        }
         let operation = &mut self.batch.operations[index];
         // Each rejection closes the link, so a pipeline would otherwise renew only one token per reconnection.
         if has_details && !operation.may_have_run {

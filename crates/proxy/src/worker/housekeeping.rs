@@ -182,7 +182,7 @@ impl Worker {
         }
         for (key, index) in taken {
             self.with_client(key, |client, backend| {
-                client.lose_link(backend, index, "its primary does not reply", false, false)
+                client.lose_link(backend, index, "its primary does not reply", None, false)
             });
         }
     }

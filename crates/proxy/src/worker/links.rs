@@ -297,15 +297,16 @@ impl Worker {
         let is_connecting = link.awaits_handshake && link.connection.transport.is_handshake_pending();
         let sent_count = if is_connecting { 0 } else { link.pending.len().saturating_sub(link.unsent) };
         for (position, pending) in link.pending.iter().enumerate() {
-            let (index, was_sent) = (pending.operation as usize, position < sent_count);
+            let (index, sent_to) =
+                (pending.operation as usize, (position < sent_count).then_some(link.node_id));
             self.with_client(pending.client, |client, backend| match failure {
-                LinkFailure::Lost(cause) => client.lose_link(backend, index, cause, was_sent, false),
-                LinkFailure::Halted(cause) => client.lose_link(backend, index, cause, false, false),
+                LinkFailure::Lost(cause) => client.lose_link(backend, index, cause, sent_to, false),
+                LinkFailure::Halted(cause) => client.lose_link(backend, index, cause, None, false),
                 LinkFailure::Stalled => {
-                    client.lose_link(backend, index, "its primary does not reply", was_sent, true)
+                    client.lose_link(backend, index, "its primary does not reply", sent_to, true)
                 }
                 LinkFailure::Disconnected(_) => {
-                    client.lose_link(backend, index, "it is disconnected", false, false)
+                    client.lose_link(backend, index, "it is disconnected", None, false)
                 }
                 LinkFailure::Refused(error) => client.receive_rejection(backend, index, error),
             });

@@ -147,6 +147,17 @@ fn message_is_published_once_if_the_reply_to_the_handshake_is_lost() {
 }
 
 #[test]
+fn lost_reply_to_a_message_is_an_error_if_the_primary_has_not_changed() {
+    let mut scenario = Scenario::connect(Purpose::Cache, 1);
+    scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
+    scenario.exchange("", FEW_STEPS);
+    assert_eq!(scenario.exchange("PUBLISH {1}:1:2:0 m\r\n", FEW_STEPS), "");
+    scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
+    let received = scenario.exchange("", FEW_STEPS);
+    assert!(received.starts_with("-NOACK The reply was lost"), "{received}");
+}
+
+#[test]
 fn pipelined_messages_are_not_sent_to_a_primary_that_has_already_failed() {
     let mut scenario = Scenario::connect(Purpose::Redis, 1);
     scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
@@ -198,10 +209,12 @@ fn write_that_waits_for_its_key_does_not_delay_the_writes_of_other_clients() {
 
 const READS_AND_WRITES: &str =
     "GET {1}:1:2:0\r\nGETSET {1}:1:3:0 v\r\nGET {1}:1:4:0\r\nGETSET {1}:1:5:0 v\r\n";
-const THEIR_REPLIES: &str = "$6\r\n2:0:0:\r\n$6\r\n3:0:0:\r\n$6\r\n4:0:3:\r\n$6\r\n5:0:3:\r\n";
+/// The reads have run, but a later write has replaced each value.
+const THEIR_REPLIES: &str = "-NOACK The value has changed\r\n$6\r\n3:0:0:\r\n\
+    -NOACK The value has changed\r\n$6\r\n5:0:3:\r\n";
 
 #[test]
-fn retried_reads_get_their_recorded_replies_after_later_writes_have_run() {
+fn retried_reads_fail_instead_of_returning_the_results_of_later_writes() {
     for purpose in [Purpose::Redis, Purpose::Cache] {
         let mut scenario = Scenario::connect(purpose, 1);
         scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
