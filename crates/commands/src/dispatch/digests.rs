@@ -2,7 +2,7 @@
 
 use pycluster_protocol::{CommandError, Entry};
 use pycluster_resp::frames::{elements, split_header};
-use pycluster_resp::{Args, Mark, Reply};
+use pycluster_resp::{Args, ArgsBuilder, Mark, Reply};
 use pycluster_server::Core;
 use pycluster_server::clients::{Session, WaitReason};
 use pycluster_store::once::{Digest, Token};
@@ -62,9 +62,16 @@ fn write_reply(
         reply.raw(recorded);
         return Outcome::Done;
     };
+    let find = |name: &[u8]| registry().find(name).expect("GET and HMGET should be in the command table");
+    let mut hmget = ArgsBuilder::default();
+    // The expiry times have already been set.
     let (args, entry) = match entry.spec.name {
-        // The expiry time has already been set.
-        "getex" => (args.first_n(2), registry().find(b"get").expect("GET should be in the command table")),
+        "getex" => (args.first_n(2), find(b"get")),
+        "hgetex" => {
+            let fields = args.iter_from(2).skip_while(|arg| !arg.eq_ignore_ascii_case(b"FIELDS")).skip(2);
+            [b"HMGET", args.get(1)].into_iter().chain(fields).for_each(|arg| hmget.push(arg));
+            (hmget.args(), find(b"hmget"))
+        }
         _ => (args, entry),
     };
     let read_again = |call: &mut Call<'_>| {

@@ -65,14 +65,15 @@ fn is_repeatable(spec: &CommandSpec) -> bool {
 }
 
 fn sets_expiry(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "expire" | "pexpire" | "expireat" | "pexpireat" | "persist")
+    let name = spec.name.strip_prefix('h').unwrap_or(spec.name);
+    matches!(name, "expire" | "pexpire" | "expireat" | "pexpireat" | "persist")
 }
 
 /// Returns whether a command's record can hold a digest. A script's own reply could look like one.
 #[inline]
 pub(crate) fn may_have_digest(spec: &CommandSpec) -> bool {
     (spec.flags.contains(Flags::READONLY) && !spec.flags.contains(Flags::NO_MANDATORY_KEYS))
-        || spec.name == "getex"
+        || matches!(spec.name, "getex" | "hgetex")
 }
 
 /// Returns the digest of a read's reply, unless the reply itself is to be recorded.
