@@ -78,16 +78,22 @@ def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     listen_unix(engine)
     if spec.settings_file is not None:
         spec.settings_file.record_startup_adjustments(current_settings(engine))
-    _lock_data_files(engine, port or tls_port, saves_by_default=spec.saves_by_default)
+    own_snapshot = _lock_data_files(engine, port or tls_port, saves_by_default=spec.saves_by_default)
     if Path(engine.config_get("dbfilename")["dbfilename"] + ".value-compression").exists():
         # Release 0.5.0 recorded the setting in this marker file.
         engine.assume_compressed_files()
-    loading.begin_loading(engine, loading.find_stored_data(engine, Path()))
+    stored = loading.find_stored_data(engine, Path())
+    if own_snapshot is not None:
+        engine.lock_directory(dbfilename=own_snapshot)
+    loading.begin_loading(engine, stored)
     return ListeningNode(spec, engine, port or tls_port)
 
 
-def _lock_data_files(engine: Engine, port: int, *, saves_by_default: bool) -> None:
+def _lock_data_files(engine: Engine, port: int, *, saves_by_default: bool) -> str | None:
     """Lock the data files. A node that saves only by default can share its directory with other nodes.
+
+    Returns the name of such a node's own snapshot if it has none yet. The node must then load the shared
+    snapshot, which may hold the data of its earlier runs, and afterwards lock its own.
 
     Raises `DirectoryLockedError` if another node has locked the files that this node was told to use.
     """
@@ -100,15 +106,18 @@ def _lock_data_files(engine: Engine, port: int, *, saves_by_default: bool) -> No
             engine.config_set({"save": ""})
     if not saves_by_default or settings["appendonly"] == "yes":
         engine.lock_directory()
-        return
+        return None
     shared = Path(settings["dbfilename"])
     own = shared.with_stem(f"{shared.stem}-{port or Path(settings['unixsocket']).name}")
-    # A node that has its own snapshot keeps it, in whichever order the nodes start the next time.
-    if not own.exists():
+    # A node keeps its own name, in whichever order the nodes start the next time.
+    if own.exists():
+        engine.lock_directory(dbfilename=str(own))
+        return None
+    if not Path(f"{own}.lock").exists():
         try:
             engine.lock_directory()
         except DirectoryLockedError:
             log.info("another node uses %s, so this node saves to %s", shared, own)
         else:
-            return
-    engine.lock_directory(dbfilename=str(own))
+            return None
+    return str(own)

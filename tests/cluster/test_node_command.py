@@ -188,6 +188,22 @@ def test_nodes_that_share_a_directory_keep_their_own_data_in_any_start_order(tmp
                 assert process.wait(COMMAND_TIMEOUT_S) == 0
 
 
+def test_node_keeps_its_data_if_another_node_takes_its_snapshot_while_it_is_stopped(tmp_path: Path) -> None:
+    first = find_free_port_range(2)
+    with _node("--dir", str(tmp_path), port=first) as (_, client):
+        assert client.set("key", "value")
+        assert client.save()
+    with _node("--dir", str(tmp_path), port=first + 1) as (_, other):
+        assert other.ping()
+        with _node("--dir", str(tmp_path), port=first) as (process, client):
+            assert client.get("key") == "value"
+            process.kill()
+    # The node was killed before its first snapshot, and still leaves the shared one to the other node.
+    with _node("--dir", str(tmp_path), port=first) as (_, client):
+        assert client.get("key") == "value"
+        assert client.config_get("dbfilename") == {"dbfilename": f"dump-{first}.rdb"}
+
+
 @pytest.mark.parametrize(
     ("args", "message"),
     [
