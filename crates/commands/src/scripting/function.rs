@@ -340,6 +340,7 @@ mod tests {
         let mut node = Node::standalone();
         let codes = vec![LIBRARY_CODE.to_vec(), b"#!lua name=broken\nthis is no Lua".to_vec()];
         node.core.server.scripting.libraries = pycluster_server::scripts::Libraries::from_sources(codes).0;
+        assert!(node.run("INFO memory").contains("number_of_functions:1\r\n"));
         node.expect(&[("FCALL f 0 b", "*1\r\n$1\r\nb\r\n")]);
         assert!(node.run("FUNCTION LIST").contains("broken"));
         let payload = dump_libraries([&b"#!lua name=broken\nthis is no Lua"[..]].into_iter(), true);

@@ -12,6 +12,11 @@ fn info(call: &mut Call<'_>) -> CommandResult {
     let names: Vec<String> =
         call.args.iter_from(1).map(|name| String::from_utf8_lossy(name).into_owned()).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    // A replica compiles its libraries on demand, and the number of functions depends on that.
+    let scripting = &mut call.server.scripting;
+    if !call.session.is_script && !scripting.scripts.is_busy() {
+        scripting.functions.sync_with(&scripting.libraries);
+    }
     let subject =
         InfoContext { keyspace: call.keys.keyspace, server: call.server, session: Some(call.session) };
     let text = sections::format_info(&subject, &names);
