@@ -140,7 +140,7 @@ fn getex_replicates_no_value_and_its_retry_sets_no_expiry() {
 
 #[test]
 fn reads_that_set_the_expiry_times_of_fields_replicate_no_value() {
-    let (mut primary, request) = (linked_node(), once(2, 0, 0, "HGETEX fields EX 100 FIELDS 2 a b"));
+    let (mut primary, request) = (linked_node(), once(2, 0, 0, "HGETEX fields EX 200 FIELDS 2 a b"));
     primary.run("HSET fields a value");
     primary.take_replicated_commands();
     let commands = ["HGET fields a", "HEXPIRE fields 100 FIELDS 1 a"];

@@ -90,6 +90,13 @@ impl Cluster {
         }
     }
 
+    /// Makes all nodes lose their replies, also on the links that are open.
+    pub(super) fn lose_replies(&mut self) {
+        for node in &mut self.nodes {
+            (node.fault, node.faulty_until_us) = (Fault::LosesReplies, u64::MAX);
+        }
+    }
+
     /// Returns whether all nodes are running and have no open link.
     pub(super) fn is_idle(&self, now_us: u64) -> bool {
         self.is_healthy(now_us) && self.nodes.iter().all(|node| node.links.is_empty())

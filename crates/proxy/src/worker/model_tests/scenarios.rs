@@ -149,9 +149,9 @@ fn message_is_published_once_if_the_reply_to_the_handshake_is_lost() {
 #[test]
 fn lost_reply_to_a_message_is_an_error_if_the_primary_has_not_changed() {
     let mut scenario = Scenario::connect(Purpose::Cache, 1);
-    scenario.cluster.set_fault(0, Fault::LosesReplies, u64::MAX);
-    scenario.exchange("", FEW_STEPS);
-    assert_eq!(scenario.exchange("PUBLISH {1}:1:2:0 m\r\n", FEW_STEPS), "");
+    assert_eq!(scenario.exchange("PUBLISH {1}:1:2:0 m\r\n", FEW_STEPS), ":2\r\n");
+    scenario.cluster.lose_replies();
+    assert_eq!(scenario.exchange("PUBLISH {1}:1:3:0 m\r\n", FEW_STEPS), "");
     scenario.cluster.set_fault(0, Fault::LosesReplies, 0);
     let received = scenario.exchange("", FEW_STEPS);
     assert!(received.starts_with("-NOACK The reply was lost"), "{received}");
