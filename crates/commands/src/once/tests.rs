@@ -140,17 +140,18 @@ fn getex_replicates_no_value_and_its_retry_sets_no_expiry() {
 
 #[test]
 fn reads_that_set_the_expiry_times_of_fields_replicate_no_value() {
-    let (mut primary, request) = (linked_node(), once(2, 0, 0, "HGETEX fields EX 200 FIELDS 2 a b"));
-    primary.run("HSET fields a value");
+    let (mut primary, request) = (linked_node(), once(2, 0, 0, "HGETEX hash EX 200 FIELDS 2 a b"));
+    primary.run("HSET hash a value");
     primary.take_replicated_commands();
-    let commands = ["HGET fields a", "HEXPIRE fields 100 FIELDS 1 a"];
+    let commands = ["HGET hash a", "HEXPIRE hash 100 FIELDS 1 a"];
     let replies = [run_transaction(&mut primary, &commands), primary.run(&request)];
     assert!(!primary.take_replicated_commands().contains("value"));
     let mut successor = node_with_records_of(&primary);
-    assert!(successor.run(&request).starts_with("-NOACK The value has changed"));
-    successor.run("HSET fields a value");
+    let failed = successor.run(&request);
+    assert!(failed.starts_with("-NOACK The value has changed"), "{failed} instead of {replies:?}");
+    successor.run("HSET hash a value");
     assert_eq!([run_transaction(&mut successor, &commands), successor.run(&request)], replies);
-    assert_eq!(successor.run("HTTL fields FIELDS 1 a"), "*1\r\n:-1\r\n");
+    assert_eq!(successor.run("HTTL hash FIELDS 1 a"), "*1\r\n:-1\r\n");
 }
 
 #[test]
