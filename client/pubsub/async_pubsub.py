@@ -5,20 +5,24 @@ from typing import Any, Self
 
 from pycluster.client.protocol.resp import Argument
 from pycluster.client.pubsub.async_subscriber import AsyncSubscriber
-from pycluster.client.pubsub.subscriptions import Handler, Message, Steps
+from pycluster.client.pubsub.steps import Handler, Message, Steps
 
 
 class AsyncPubSub(AsyncSubscriber):
-    """A pub/sub subscriber that resubscribes after node failures. Use it from one task only.
+    """A pub/sub subscriber that resubscribes after node failures.
+
+    Several tasks can use it at once: for example, one listens while others subscribe and unsubscribe.
+    Each message goes to one reader.
 
     A message is a dict with ``type``, ``pattern``, ``channel`` and ``data``. A message of type ``missed``
     reports that a channel or pattern was resubscribed and that messages may have been lost.
     """
 
     async def subscribe(self, *channels: Argument, **handlers: Handler) -> None:
-        """Subscribe to channels.
+        """Subscribe to channels, and wait up to the client's timeout for the server's confirmation.
 
-        Messages for a channel with a handler go to that handler and are not returned by ``get_message``.
+        ``get_message`` passes the messages of a channel with a handler to that handler instead of returning
+        them. An interrupted call may still subscribe.
         """
         await self._drive(self._add_subscriptions("subscribe", channels, handlers))
 
@@ -72,11 +76,17 @@ class AsyncPubSub(AsyncSubscriber):
     async def _drive(self, steps: Steps[Any]) -> Any:
         await self._executor.ensure_slots_loaded()
         try:
-            step = next(steps)
+            result = None
             while True:
-                step = steps.send(await self._execute_step(step))
-        except StopIteration as stop:
-            return stop.value
+                with self._lock:
+                    try:
+                        step = steps.send(result)
+                    except StopIteration as stop:
+                        return stop.value
+                result = await self._execute_step(step)
+        finally:
+            with self._lock:
+                steps.close()
 
     async def __aenter__(self) -> Self:
         return self

@@ -5,21 +5,25 @@ from collections.abc import Iterator
 from typing import Any, Self
 
 from pycluster.client.protocol.resp import Argument
+from pycluster.client.pubsub.steps import Handler, Message, Steps
 from pycluster.client.pubsub.subscriber import Subscriber
-from pycluster.client.pubsub.subscriptions import Handler, Message, Steps
 
 
 class PubSub(Subscriber):
-    """A pub/sub subscriber that resubscribes after node failures. Use it from one thread only.
+    """A pub/sub subscriber that resubscribes after node failures.
+
+    Several threads can use it at once: for example, one listens while others subscribe and unsubscribe.
+    Each message goes to one reader.
 
     A message is a dict with ``type``, ``pattern``, ``channel`` and ``data``. A message of type ``missed``
     reports that a channel or pattern was resubscribed and that messages may have been lost.
     """
 
     def subscribe(self, *channels: Argument, **handlers: Handler) -> None:
-        """Subscribe to channels.
+        """Subscribe to channels, and wait up to the client's timeout for the server's confirmation.
 
-        Messages for a channel with a handler go to that handler and are not returned by ``get_message``.
+        ``get_message`` passes the messages of a channel with a handler to that handler instead of returning
+        them. An interrupted call may still subscribe.
         """
         self._drive(self._add_subscriptions("subscribe", channels, handlers))
 
@@ -71,11 +75,17 @@ class PubSub(Subscriber):
     def _drive(self, steps: Steps[Any]) -> Any:
         self._executor.ensure_slots_loaded()
         try:
-            step = next(steps)
+            result = None
             while True:
-                step = steps.send(self._execute_step(step))
-        except StopIteration as stop:
-            return stop.value
+                with self._lock:
+                    try:
+                        step = steps.send(result)
+                    except StopIteration as stop:
+                        return stop.value
+                result = self._execute_step(step)
+        finally:
+            with self._lock:
+                steps.close()
 
     def __enter__(self) -> Self:
         return self
