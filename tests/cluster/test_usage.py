@@ -260,6 +260,14 @@ def test_values_that_a_client_may_reload_have_no_hit_rate(
     assert node.info("stats")["keyspace_hits"] - hits < 100
 
 
+def test_polls_of_the_clusters_own_keys_are_not_listed(node: redis.Redis, command_line: CommandLine) -> None:
+    for _ in range(200):
+        for key in ("write-behind:recovered-counts", "cdc:followers", "absent"):
+            node.memory_usage(key)
+    [port] = map(json.loads, command_line.succeed("usage", "--json", *UNHURRIED).splitlines())
+    assert [*by_pattern(port)] == ["absent"]
+
+
 def test_read_log_retains_only_the_newest_reads_intact(node: redis.Redis) -> None:
     def logged_names() -> list[bytes]:
         cursor, names = b"0", []

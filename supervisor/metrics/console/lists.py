@@ -5,8 +5,8 @@ from typing import Any
 
 import attrs
 
-from pycluster.supervisor.duties.follower_reports import REPORTS_KEY
 from pycluster.supervisor.metrics.credentials import is_auth_error
+from pycluster.supervisor.metrics.polled_keys import POLLED_KEYS
 from pycluster.supervisor.metrics.stats.hot_keys import HotKey, hot_keys_query, merge_hot_keys, parse_hot_keys
 from pycluster.supervisor.metrics.stats.rates import MONITORING_COMMANDS
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query, Replies
@@ -96,7 +96,7 @@ def _parse_slowlog(reply: object) -> tuple[SlowLogEntry, ...] | None:
         SlowLogEntry(unix_s=unix_s, took_us=took_us, command_line=" ".join(map(str, command_line)))
         for _, unix_s, took_us, command_line, *_ in entries
         if MONITORING_COMMANDS.isdisjoint("|".join(command_line[:count]).lower() for count in (1, 2))
-        and REPORTS_KEY not in command_line
+        and POLLED_KEYS.isdisjoint(command_line)
     )
 
 

@@ -7,6 +7,7 @@ from typing import Any
 import attrs
 
 from pycluster.cluster.view import Role
+from pycluster.supervisor.metrics.polled_keys import POLLED_KEYS
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError, Query
 from pycluster.supervisor.monitoring.connections.probe import reply_to_dict
 from pycluster.supervisor.monitoring.report.key_names import format_key
@@ -42,6 +43,8 @@ def parse_hot_keys(replies: Iterable[object]) -> tuple[HotKey, ...]:
             raise ProbeError(str(reply))
         for entry in reply:
             fields: dict[str, Any] = reply_to_dict(entry)
+            if fields["key"] in POLLED_KEYS and not fields["bytes"]:
+                continue
             found[fields["db"], fields["key"]] = HotKey(
                 name=fields["key"],
                 db=fields["db"],

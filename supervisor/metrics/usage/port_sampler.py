@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import attrs
 import trio
 
-from pycluster.supervisor.duties.follower_reports import REPORTS_KEY
+from pycluster.supervisor.metrics.polled_keys import POLLED_KEYS
 from pycluster.supervisor.metrics.usage.estimates import PortSamples, WeightedRows, memory_standard_error
 from pycluster.supervisor.metrics.usage.node_sampler import NAME_BYTES_MAX, NodeSample, NodeSampler, Source
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
@@ -153,8 +153,7 @@ class PortSampler:
     async def _events(self, node: SampledNode, source: Source) -> WeightedRows:
         count = max(self._budget.events // len(self._nodes), EVENTS_PER_NODE_MIN)
         sample = await node.sampler.sample(source, count=count, deadline_s=self._deadline_s)
-        # The cluster polls this key itself, whether or not it exists.
-        rows = [row for row in sample.rows if row.name != REPORTS_KEY]
+        rows = [row for row in sample.rows if row.name not in POLLED_KEYS]
         return WeightedRows(rows, 1 / max(sample.age_s, PERIOD_S_MIN))
 
     async def _sample_memory(self, node: SampledNode) -> None:

@@ -40,6 +40,12 @@ def test_rates_are_summed_within_a_shard_but_not_across_shards() -> None:
     ]
 
 
+@pytest.mark.parametrize("name", ["cdc:followers", "write-behind:recovered-counts"])
+def test_polls_of_the_clusters_own_absent_keys_are_not_listed(name: str) -> None:
+    keys = parse_hot_keys([[reply(name, 3, size=0), reply("absent", 3, size=0)]])
+    assert [key.name for key in keys] == ["absent"]
+
+
 def test_error_reply_raises_with_its_message() -> None:
     with pytest.raises(ProbeError, match="unknown subcommand"):
         parse_hot_keys([Exception("ERR unknown subcommand 'TOP'")])
