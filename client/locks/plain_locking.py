@@ -193,6 +193,7 @@ class PlainLocking:
     def _check_was_held(self, reply: int | bytes | str) -> Literal[True]:
         if not self._check_protected(reply):
             raise LockLostError(
-                self.name, "is no longer held: it expired, and another caller may have acquired it"
+                self.name,
+                "is no longer held: it expired or was deleted, and another caller may have acquired it",
             )
         return True

@@ -159,7 +159,9 @@ class Held:
         detected at the next renewal. Call ``lock.renew(held)`` to check with the server immediately.
         """
         if not self._is_valid():
-            raise LockLostError(self.name, "expired while it was held; another caller may have acquired it")
+            raise LockLostError(
+                self.name, "expired or was deleted while it was held; another caller may have acquired it"
+            )
 
     def extend(self, additional_time: Duration, replace_ttl: bool = False) -> Any:
         """Add ``additional_time`` seconds to the TTL, or replace it if ``replace_ttl``, and return True.

@@ -55,7 +55,10 @@ def test_lock_is_renewed_while_held_and_expires_when_abandoned(scripted: tuple[s
 
 def test_lost_lock_raises_lock_lost_error(scripted: tuple[str, int]) -> None:
     with Cluster(*scripted) as cluster:
-        with pytest.raises(LockLostError, match="expired while it was held"), Lock(cluster, "lost"):
+        with (
+            pytest.raises(LockLostError, match="expired or was deleted while it was held"),
+            Lock(cluster, "lost"),
+        ):
             cluster.delete("lost")
         lock = Lock(cluster, "lost")
         held = lock.acquire()
