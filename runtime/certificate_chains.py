@@ -72,7 +72,7 @@ def read_chains(files: TlsFiles) -> Chains:
     problems: list[str] = []
     paths = [files.ca_cert_file] if files.ca_cert_file else []
     try:
-        paths += ca_files_in(files.ca_cert_dir) if files.ca_cert_dir else []
+        paths += ca_files_in(files.ca_cert_dir, with_unreadable=True) if files.ca_cert_dir else []
     except CertificateError as exc:
         problems.append(str(exc))
     found = (each for path in paths for each in _certificates_in(path, problems) if each)

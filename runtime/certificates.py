@@ -217,13 +217,16 @@ def _load_ca_certificates(context: ssl.SSLContext, files: list[str]) -> None:
                 raise CertificateError(f"{each} contains no certificate") from exc
 
 
-def ca_files_in(directory: str) -> list[str]:
+def ca_files_in(directory: str, *, with_unreadable: bool = False) -> list[str]:
     """List the certificate files in a directory. OpenSSL alone would only find names created by
-    ``rehash``.
+    ``rehash``. Unreadable files are skipped, as by the engine, unless ``with_unreadable`` is set.
     """
 
     def has_certificate(path: Path) -> bool:
-        if not (path.is_file() and os.access(path, os.R_OK)):
+        if not os.access(path, os.R_OK):
+            # A CA's private key is often stored here, and is meant to be unreadable.
+            return with_unreadable and path.suffix != ".key" and not path.is_dir()
+        if not path.is_file():
             return False
         # A file in UTF-16 is listed, so that loading it reports the encoding.
         return b" CERTIFICATE-" in path.read_bytes().replace(b"\0", b"")

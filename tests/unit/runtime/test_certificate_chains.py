@@ -1,5 +1,6 @@
 """The expiry of every certificate that TLS depends on is announced."""
 
+import os
 import ssl
 from pathlib import Path
 
@@ -79,6 +80,36 @@ def test_unreadable_file_is_reported_and_hides_no_expiry(
     warnings = certificate_warnings(settings, has_hosts=True)
     assert str(faulty) in warnings[0]
     assert sum("expires on" in each for each in warnings) == 2
+
+
+def test_unreadable_files_in_the_ca_directory_are_reported_but_allow_a_start(tmp_path: Path) -> None:
+    authority = Authority.make(tmp_path / "ca", days=100)
+    (folder := tmp_path / "trusted").mkdir()
+    for name in ("ca.crt", "forbidden.crt", "ca.key"):
+        concatenate(folder / name, authority.certificate)
+    (folder / "dangling.crt").symlink_to(tmp_path / "missing")
+    settings = authority.issue("host", days=98) | {"tls-ca-cert-dir": str(folder)}
+    forbidden, can_access, read_bytes = (
+        {folder / "forbidden.crt", folder / "ca.key"},
+        os.access,
+        Path.read_bytes,
+    )
+
+    def read_if_permitted(path: Path) -> bytes:
+        if path in forbidden:
+            raise PermissionError(13, "Permission denied")
+        return read_bytes(path)
+
+    # File modes do not restrict root.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "access", lambda path, mode: Path(path) not in forbidden and can_access(path, mode))
+        patch.setattr(Path, "read_bytes", read_if_permitted)
+        warnings = check_tls(settings, has_hosts=True, is_new=True)
+        assert certificate_warnings(settings, has_hosts=True) == warnings
+    assert warnings == [
+        f"cannot read {folder}/dangling.crt: No such file or directory",
+        f"cannot read {folder}/forbidden.crt: Permission denied",
+    ]
 
 
 def test_client_certificate_has_its_own_metric(tmp_path: Path) -> None:
