@@ -95,6 +95,11 @@ class FreshnessVerifier:
             replica, address = address, primary
         raise StaleDataError(address, f"it has more than {CHAIN_LENGTH_MAX} replicas upstream")
 
+    def replicas_of(self, address: Address) -> list[Address]:
+        """Return the `usable_replicas` of a node."""
+        with self._connect(address) as node:
+            return usable_replicas(node, node.info())
+
     def check_primary(self, address: Address) -> Position:
         """Check that a node is the current primary. Return a position that includes all earlier writes."""
         with self._connect(address) as node:
@@ -107,11 +112,11 @@ class FreshnessVerifier:
             if is_proxy(info_map):
                 # A proxy follows the cluster map, and the leases show that the map is current.
                 return position
-            replicas = [replica for _offset, replica in online_replicas(info_map, address)]
+            replicas = [] if is_pycluster_node(info_map) else usable_replicas(node, info_map)
             if info_map.get("cluster_enabled") == "1":
                 view = SlotOwnership.parse(node.call("CLUSTER", "NODES"), address)
                 self._check_slots(address, view, needs_majority=not is_pycluster_node(info_map))
-                replicas += [peer.address for peer in view.replicas if peer.address is not None]
+                replicas += _cluster_replicas(view, address)
             elif is_pycluster_node(info_map):
                 replicas += _plain_port_replicas(node)
         self._check_not_promoted(address, position, replicas)
@@ -198,7 +203,28 @@ def verify_primaries(options: ClientOptions, primaries: Sequence[Address]) -> No
     verify(options, lambda verifier: [verifier.check_primary(primary) for primary in primaries])
 
 
-def online_replicas(info_map: Mapping[str, str], primary: Address) -> Iterator[tuple[int, Address]]:
+def usable_replicas(node: QueriedNode, info_map: Mapping[str, str]) -> list[Address]:
+    """Return the replicas that a tool may connect to, the most advanced first. Raises like `node.call`.
+
+    Any server can replicate from a pycluster node and announce any address. It must not receive the tool's
+    credentials, so the addresses come from the cluster map, and `INFO` only selects among them.
+    """
+    online = [address for _offset, address in sorted(_online_replicas(info_map, node.address), reverse=True)]
+    if not (online and is_pycluster_node(info_map)):
+        return online
+    if info_map.get("cluster_enabled") == "1":
+        view = SlotOwnership.parse(node.call("CLUSTER", "NODES"), node.address)
+        members = _cluster_replicas(view, node.address)
+    else:
+        members = _plain_port_replicas(node)
+    ports = [each.port for each in online]
+    if not {*ports} <= {each.port for each in members}:
+        # The unknown port may belong to any member, because a replica can announce another port than its own.
+        return members
+    return sorted((each for each in members if each.port in ports), key=lambda each: ports.index(each.port))
+
+
+def _online_replicas(info_map: Mapping[str, str], primary: Address) -> Iterator[tuple[int, Address]]:
     """Yield the acknowledged offset and address of each replica in a primary's `INFO replication`.
 
     Tools that follow the replication stream have no port, and are skipped.
@@ -258,6 +284,10 @@ def _check_quorum(node: QueriedNode, info_map: Mapping[str, str]) -> None:
             raise StaleDataError(node.address, f"its cluster_state is {state}")
 
 
+def _cluster_replicas(view: SlotOwnership, primary: Address) -> list[Address]:
+    return [resolve_reported_address(primary, *peer.address) for peer in view.replicas if peer.address]
+
+
 def _plain_port_replicas(node: QueriedNode) -> list[Address]:
     """Return the replicas in the cluster map. `INFO` omits a replica once it has been promoted."""
     replicas = map(reply_to_dict, node.call("SENTINEL", "REPLICAS", "any") or ())
@@ -277,7 +307,9 @@ def _wait_for_replica_acks(node: QueriedNode, position: Position, required: int)
         info_map = node.info()
         if info_map.get("role") != "master" or not Position.from_info(info_map).includes(position):
             raise StaleDataError(node.address, "it was replaced before the copied writes were confirmed")
-        count = sum(offset >= position.offset for offset, _replica in online_replicas(info_map, node.address))
+        count = sum(
+            offset >= position.offset for offset, _replica in _online_replicas(info_map, node.address)
+        )
         # Nodes of earlier releases lack this field, and their `DBSIZE` does not wait.
         confirmed = info_map.get("confirmed_repl_offset")
         if count >= required if confirmed is None else int(confirmed) >= position.offset:

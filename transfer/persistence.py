@@ -22,8 +22,14 @@ from pycluster.runtime.durability import (
     persist_steps,
 )
 from pycluster.runtime.parsing.info import parse_info_fields
-from pycluster.transfer.errors import NotPersistedError
-from pycluster.transfer.freshness import REPLICA_TIMEOUT_MS, TIMEOUT_MS, is_pycluster_node, online_replicas
+from pycluster.transfer.errors import NotPersistedError, SourceError
+from pycluster.transfer.freshness import (
+    REPLICA_TIMEOUT_MS,
+    TIMEOUT_MS,
+    QueriedNode,
+    is_pycluster_node,
+    usable_replicas,
+)
 from pycluster.transfer.prepared_check import THREADS_MAX
 from pycluster.transfer.proxy_ports import is_proxy, is_single_shard_proxy
 
@@ -58,8 +64,9 @@ class TargetPersister:
     def prepare(self, primaries: Sequence[Address]) -> None:
         """Connect to the primaries and their replicas. `run` reports any failure that persists."""
         for address in primaries:
-            with suppress(ClusterError):
-                for replica in _replicas(self._connect(address, TIMEOUT_MS).info(), address):
+            with suppress(ClusterError, SourceError):
+                primary = self._connect(address, TIMEOUT_MS)
+                for replica in _replicas(primary, primary.info(), address):
                     self._connect(replica, REPLICA_TIMEOUT_MS)
 
     def run(self, primaries: Sequence[Address]) -> list[str]:
@@ -88,8 +95,8 @@ class TargetPersister:
     def _prefetch(self, address: Address) -> None:
         server = self._servers[address]
         try:
-            replies = server.connection.call_many(_FIRST_QUERIES, TIMEOUT_MS)
-            server.prefetched = dict(zip(_FIRST_QUERIES, replies, strict=True))
+            replies = server.connection.call_many(server.first_queries, TIMEOUT_MS)
+            server.prefetched = dict(zip(server.first_queries, replies, strict=True))
         except ClusterError:
             # The next use opens a new connection, and handles that connection's errors.
             self._servers.pop(address).connection.close()
@@ -101,7 +108,14 @@ class TargetPersister:
             self._warnings += _proxy_warnings(primary)
             return
         yield _persist(primary, info, self._warnings)
-        yield from (self._persist_replica(each, info) for each in _replicas(info, address))
+        try:
+            yield from (self._persist_replica(each, info) for each in _replicas(primary, info, address))
+        except SourceError as exc:
+            if _has_persistence(primary):
+                self._warnings.append(
+                    f"the data may not be on the disk of the replicas yet, because {address} does not list "
+                    f"them: {exc.__cause__ or exc}"
+                )
 
     def _persist_replica(self, address: Address, primary_info: Mapping[str, str]) -> Iterator[bool]:
         try:
@@ -115,6 +129,7 @@ class _Server:
     """A connection, with prefetched replies that are valid until the first wait."""
 
     connection: Connection
+    first_queries: list[tuple[str, ...]] = attrs.field(factory=lambda: [*_FIRST_QUERIES])
     prefetched: dict[tuple[str, ...], Any] = attrs.field(factory=dict)
     _lock: threading.Lock = attrs.field(factory=threading.Lock)
     """Several replicas may report the same address."""
@@ -126,13 +141,20 @@ class _Server:
     def info(self) -> Mapping[str, str]:
         return parse_info_fields(_query_text(self, ("INFO",)))
 
+    def call_and_record(self, command: tuple[str, ...]) -> Any:
+        """Like `call`, and add the command to those that are prefetched."""
+        if command not in self.first_queries:
+            self.first_queries.append(command)
+        return self.call(command)
+
     def call(self, command: tuple[str, ...]) -> Any:
         with self._lock:
             return self.prefetched.get(command) or self.connection.call_many([command], TIMEOUT_MS)[0]
 
 
-def _replicas(info: Mapping[str, str], primary: Address) -> list[Address]:
-    return [replica for _, replica in online_replicas(info, primary)] if is_pycluster_node(info) else []
+def _replicas(primary: _Server, info: Mapping[str, str], address: Address) -> list[Address]:
+    node = QueriedNode(address, primary.call_and_record)
+    return usable_replicas(node, info) if is_pycluster_node(info) else []
 
 
 def _persist(server: _Server, primary_info: Mapping[str, str], warnings: list[str]) -> Iterator[bool]:
@@ -152,8 +174,12 @@ def _persist(server: _Server, primary_info: Mapping[str, str], warnings: list[st
         warnings.append(f"the data may not be on the disk of {server.address} yet, because {exc}")
 
 
+def _has_persistence(server: _Server) -> bool:
+    return [_query_text(server, ("CONFIG", "GET", name)) for name in ("save", "appendonly")] != ["", "no"]
+
+
 def _proxy_warnings(proxy: _Server) -> list[str]:
-    if [_query_text(proxy, ("CONFIG", "GET", name)) for name in ("save", "appendonly")] == ["", "no"]:
+    if not _has_persistence(proxy):
         return []
     return [
         f"the data may not be on disk yet, because {proxy.address} is a proxy for all shards and cannot save "

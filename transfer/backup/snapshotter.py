@@ -379,7 +379,7 @@ class Snapshotter:
         primary = source if origin.has_slots else origin.verifier.primary_of(source)
         current = origin.verifier.check_primary(primary)
         error: SourceError = StaleDataError(source, f"it lags behind its primary {primary}")
-        for address in up_to_date_nodes(origin.client, source, current):
+        for address in up_to_date_nodes(origin, source, current):
             try:
                 return self._open_link(origin, address, primary, current)
             except SourceError as exc:

@@ -21,7 +21,7 @@ from pycluster.supervisor.configuration.settings import setting_default
 from pycluster.transfer.backup.coverage import MigrationCounters, PrimaryState
 from pycluster.transfer.databases import database_client
 from pycluster.transfer.errors import SourceError
-from pycluster.transfer.freshness import FreshnessVerifier, Position, online_replicas
+from pycluster.transfer.freshness import FreshnessVerifier, Position
 from pycluster.transfer.replies import decode, is_unknown_command, reply_to_dict
 from pycluster.transfer.slot_ownership import Peer, SlotOwnership
 
@@ -136,14 +136,15 @@ def slot_owners(client: Cluster[bytes]) -> dict[Address, int]:
     return owners
 
 
-def up_to_date_nodes(client: Cluster[bytes], source: Address, position: Position) -> Iterator[Address]:
-    """Yield nodes that have reached `position`. Raises `ClusterError`.
+def up_to_date_nodes(origin: BackupSource, source: Address, position: Position) -> Iterator[Address]:
+    """Yield nodes that have reached `position`. Raises `ClusterError` or `SourceError`.
 
     One replica of `source` comes first, to keep the load off the primary, then `source` itself.
     """
+    client, replicas = origin.client, origin.verifier.replicas_of(source)
     fields = info(client, source, "replication")
     deadline_ms = clock.monotonic_ms() + REPLICA_WAIT_MS
-    for _offset, address in sorted(online_replicas(fields, source), reverse=True):
+    for address in replicas:
         try:
             has_reached = _wait_for_position(client, address, position, deadline_ms - clock.monotonic_ms())
         except ClusterError:
