@@ -29,6 +29,7 @@ from pycluster.supervisor.diagnostics.checks.host_checks import (
     check_lease_expiries,
     check_membership,
 )
+from pycluster.supervisor.diagnostics.checks.pause_checks import check_client_pauses
 from pycluster.supervisor.diagnostics.checks.persistence_checks import check_aof_space
 from pycluster.supervisor.diagnostics.checks.process_checks import (
     check_exits,
@@ -58,7 +59,7 @@ _CAUSES_FIRST = (
     *("state", "damaged-file", "disk", "stalled-disk", "slow-disk", "cpu-quota", "slow-cpu"),
     *("secret", "certificate", "second-cluster", "replaced", "supervisor"),
     *("bus-port", "host-away", "bus-link", "trouble", "silent", "quorum", "proxy", "proxy-crash"),
-    *("client-limit", "no-owner", "waits", "replication", "min-replicas"),
+    *("client-limit", "paused", "no-owner", "waits", "replication", "min-replicas"),
 )
 _OUTAGES = ("quorum", "waits", "import")
 """The symptoms that remain in the list, with the remedy of their cause."""
@@ -187,4 +188,5 @@ def _check_own_host(host: HostState, cluster: CheckContext, supervisor: Remedy |
     yield from run_check(check_lease_expiries, host.directory.path, cluster.format_cmd)
     yield from run_check(check_proxy_ports, cluster, host.proxy_stats, usable_cores_count())
     yield from run_check(check_resources, cluster, host.directory.path)
+    yield from run_check(check_client_pauses, cluster)
     yield from run_check(check_backups, host.directory.path, host.config.cluster_id, cluster.format_cmd)

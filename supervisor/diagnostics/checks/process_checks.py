@@ -148,7 +148,10 @@ def _hung_node_remedy(cluster: CheckContext, plan: NodePlan) -> Remedy:
     """Return the remedy for a running but unresponsive node. `restart` refuses a node in a script."""
     config, format_cmd, reply = cluster.config, cluster.format_cmd, cluster.errors.get(plan.node_id, "")
     if "BUSY" not in reply:
-        action = f"wait if {plan.name} is loading data or running a slow command; otherwise restart it"
+        action = (
+            f"wait if {plan.name} is loading data, running a slow command or paused by CLIENT PAUSE ALL; "
+            "otherwise restart it"
+        )
         return Remedy(action, format_cmd(f"restart {plan.name}"), needs_supervisor=True)
     force = format_cmd(f"restart --force {plan.name}")
     return Remedy(
