@@ -12,7 +12,7 @@ its TTL. That key remains until the change has left the journal, because until t
 
 import logging
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import (
@@ -295,7 +295,7 @@ def delete_values(keys: Sequence[str], *, cleanup: bool = False) -> Steps[int]:
     return deleted + sum(raise_first_error(replies))
 
 
-def delete_outdated(keys: list[str]) -> Steps[None]:
+def delete_outdated(keys: Collection[str]) -> Steps[None]:
     """Like :func:`delete_values`, but delete no locks or other data with the same names."""
     starts = yield SendAll([read_request("GETRANGE", key, 0, 0) for key in keys])
     raise_first_error([start for start in starts if not isinstance(start, WrongTypeError)])

@@ -16,25 +16,11 @@ from django.core.cache.backends.base import (
     memcache_key_warnings,
 )
 
-from pycluster.client.errors import ClusterError, UsageError, is_outcome_unknown
+from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.settings import is_switched_off
-from pycluster.client.patterns.django.add_locks import (
-    ADDS,
-    DROP_CAUSE,
-    Locks,
-    add_and_record,
-    find_locks,
-    forget_add,
-    forget_after,
-    latest_add,
-    record_reads,
-    record_suppressed_add,
-    renew,
-    renew_or_overwrite,
-    stored_add,
-)
+from pycluster.client.patterns.django.add_markers import is_marker_key
 from pycluster.client.patterns.django.arguments import to_seconds
 from pycluster.client.patterns.django.clear_script import clear_by_script
 from pycluster.client.patterns.django.clients import CLIENTS
@@ -48,6 +34,13 @@ from pycluster.client.patterns.django.key_pattern import (
 )
 from pycluster.client.patterns.django.near_registry import drop_copies
 from pycluster.client.patterns.django.options import parse_options, parse_text, split_location
+from pycluster.client.patterns.django.suppressed_adds import (
+    SUPPRESSED_ADDS,
+    drops_deletion,
+    forget_adds,
+    forget_after,
+    record_suppressed_add,
+)
 from pycluster.client.patterns.steps.deletion_queue import Delete, is_queued
 from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
@@ -83,6 +76,8 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             else options.ignore_exceptions
         )
         self._config, self._values, self.near_cache = options.config, options.values, options.values.near
+        if self._ignore_exceptions:
+            self._values.markers.is_enabled = True
         self._cache_options: dict[str, Any] = {
             "serializer": options.values.values.codec.serializer,
             "compress_above": options.values.values.compress_above,
@@ -142,53 +137,37 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         policy = OutagePolicy(client.breaker, "allow")
         return policy.run_with_fallback(key, steps, lambda _: fallback, on_error, is_admission=is_admission)
 
-    # Keys that may be locks: see `add_locks`.
+    # Locks that this process has not acquired: see `suppressed_adds`.
 
     def _adding(self, name: str, value: Any, ttl_ms: int | None) -> Steps[bool]:
-        if not self._ignore_exceptions or ttl_ms == 0:
-            return self._values.add(name, value, ttl_ms)
-        return add_and_record(self._values, (self._config.name, name), value, ttl_ms)
+        return self._overwriting((name,), self._values.add(name, value, ttl_ms, may_be_lock=True), True)
 
     def _setting(
         self, name: str, value: Any, ttl_ms: int | None, tags: Iterable[str], nx: bool, xx: bool
     ) -> Steps[bool]:
-        if nx and not (xx or tags):
-            return self._adding(name, value, ttl_ms)
-        if ADDS and (self._config.name, name) in ADDS and not (nx or tags or ttl_ms == 0):
-            return renew_or_overwrite(self._values, (self._config.name, name), value, ttl_ms, xx)
-        return self._overwriting((name,), self._values.set({name: value}, ttl_ms, tags, nx, xx))
-
-    def _touching(self, name: str, ttl_ms: int | None) -> Steps[bool]:
-        steps = self._values.touch(name, ttl_ms)
-        add = stored_add((self._config.name, name)) if ADDS else None
-        return steps if add is None else renew(steps, (self._config.name, name), add, ttl_ms)
+        return self._overwriting((name,), self._values.set({name: value}, ttl_ms, tags, nx, xx), nx)
 
     def _reading(self, names: dict[str, Any]) -> Steps[dict[Any, Any]]:
-        locks = self._find_locks(names) if ADDS else None
-        on_replies = partial(record_reads, locks) if locks else None
-        return self._values.get_many(names, self._ignore_exceptions, on_replies)
+        found = yield from self._values.get_many(names, self._ignore_exceptions)
+        if SUPPRESSED_ADDS:
+            forget_adds((self._config.name, name) for name, key in names.items() if key in found)
+        return found
 
-    def _overwriting[R](self, names: Iterable[str], steps: Steps[R]) -> Steps[R]:
-        locks = self._find_locks(names) if ADDS else None
-        return forget_after(steps, locks) if locks else steps
-
-    def _find_locks(self, names: Iterable[str]) -> Locks:
-        return find_locks((self._config.name, name) for name in names)
+    def _overwriting[R](
+        self, names: Iterable[str], steps: Steps[R], is_conditional: bool = False
+    ) -> Steps[R]:
+        if not SUPPRESSED_ADDS:
+            return steps
+        return forget_after(steps, [(self._config.name, name) for name in names], is_conditional)
 
     def _mark_as_value(self, name: str) -> None:
-        ADDS.pop((self._config.name, name), None)
+        SUPPRESSED_ADDS.pop((self._config.name, name), None)
 
-    def _drops_deletion(self, name: str) -> bool:
-        """Return whether a ``delete`` would release a lock that its caller never held, and count that."""
-        add = latest_add((self._config.name, name), clock.monotonic_ms())
-        if add is None or add.is_stored:
-            return False
-        forget_add((self._config.name, name), add)
-        record_dropped(1, DROP_CAUSE)
-        return True
+    def _drops_deletion(self, name: str, **options: bool) -> bool:
+        return drops_deletion((self._config.name, name), **options)
 
     def _keys_to_delete(self, names: Collection[str]) -> Collection[str]:
-        return [name for name in names if not self._drops_deletion(name)] if ADDS else names
+        return [name for name in names if not self._drops_deletion(name)] if SUPPRESSED_ADDS else names
 
     # The consequences of a write whose error is suppressed. `done` lists the keys of a batch that succeeded.
 
@@ -200,53 +179,26 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
     ) -> OnSuppressed:
         if ttl_ms == 0:
             return self._suppressed_deletion(names, done)
-        started_ms = clock.monotonic_ms() if ADDS else 0
+        called_us = clock.monotonic_us()
 
         def queue(client: AnyCluster, error: ClusterError) -> None:
-            for delete, keys in self._plan_deletions(names, done, started_ms).items():
-                record_dropped(_queue(client, keys, delete, is_write=True), error)
+            keys = [one for one in names if not (one in done or self._drops_deletion(one, is_write=True))]
+            record_dropped(
+                _queue(client, keys, self._values.replay_deletions, called_us, is_write=True), error
+            )
 
         return queue
 
     def _suppressed_deletion(self, names: Iterable[str], done: Container[str] = ()) -> OnSuppressed:
-        started_ms = clock.monotonic_ms() if ADDS else 0
+        called_us = clock.monotonic_us()
 
         def queue(client: AnyCluster, error: ClusterError) -> None:
-            for delete, keys in self._plan_deletions(names, done, started_ms, error).items():
-                _queue_or_raise(client, keys, delete, error)
+            keys = [
+                one for one in names if not (one in done or self._drops_deletion(one, even_if_expired=True))
+            ]
+            _queue_or_raise(client, keys, self._values.replay_deletions, error, called_us)
 
         return queue
-
-    def _plan_deletions(
-        self,
-        names: Iterable[str],
-        done: Container[str],
-        started_ms: int,
-        deletion_error: ClusterError | None = None,
-    ) -> dict[Delete, list[str]]:
-        """Group the failed keys by the deletion to queue. Omit the locks that this process never held.
-
-        Args:
-            names: The keys of the call.
-            done: Those that have not failed.
-            started_ms: The start of the call, because a lock may expire before the call times out. It is 0
-                if there was no lock then.
-            deletion_error: The call's error, or None if the call is a write.
-        """
-        delete = self._values.delete_outdated
-        is_sent = deletion_error is not None and is_outcome_unknown(deletion_error)
-        plan: dict[Delete, list[str]] = {}
-        for name in (name for name in names if name not in done):
-            if (add := latest_add((self._config.name, name), started_ms)) is None:
-                plan.setdefault(delete, []).append(name)
-                continue
-            if deletion_error is not None:
-                forget_add((self._config.name, name), add)
-            if add.is_stored:
-                plan[partial(add.release, delete, started_ms if is_sent else None)] = [name]
-            else:
-                record_dropped(1, DROP_CAUSE)
-        return plan
 
     def _suppressed_invalidation(self, tag_keys: Iterable[str], done: Container[str]) -> OnSuppressed:
         return lambda client, error: _queue_or_raise(
@@ -395,7 +347,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return
         with self._suppress_outages():
             for name in driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type):
-                if not is_queued(driver.client, name):
+                if not (is_queued(driver.client, name) or is_marker_key(key_text(name))):
                     yield key_text(name)
 
     async def _ascan(self, pattern: str, itersize: int | None, type: str | None = None) -> AsyncIterator[str]:
@@ -406,7 +358,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             return
         with self._suppress_outages():
             async for name in driver.client.scan_iter(pattern, itersize or DELETE_BATCH_SIZE, type):
-                if not is_queued(driver.client, name):
+                if not (is_queued(driver.client, name) or is_marker_key(key_text(name))):
                     yield key_text(name)
 
     def _start_deletion(self, pattern: str | KeyPattern, type: str | None) -> KeyDeletion:
@@ -470,19 +422,23 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
         return deletion.finish()
 
 
-def _queue(client: AnyCluster, keys: list[str], delete: Delete, *, is_write: bool = False) -> int:
+def _queue(
+    client: AnyCluster, keys: list[str], delete: Delete, called_us: int | None, *, is_write: bool = False
+) -> int:
     """Queue deletions, and return the number of those that the queue has rejected."""
     with defer_forks():
         from pycluster.client.patterns.steps.deletion_replay import queue_deletions
 
     try:
-        return queue_deletions(client, keys, delete, is_write=is_write)
+        return queue_deletions(client, keys, delete, is_write=is_write, called_us=called_us)
     finally:
         drop_copies(keys)
 
 
-def _queue_or_raise(client: AnyCluster, keys: list[str], delete: Delete, error: ClusterError) -> None:
-    if _queue(client, keys, delete):
+def _queue_or_raise(
+    client: AnyCluster, keys: list[str], delete: Delete, error: ClusterError, called_us: int | None = None
+) -> None:
+    if _queue(client, keys, delete, called_us):
         error.add_note("raised despite ignore_exceptions, because no more deletions can be queued")
         raise error
 

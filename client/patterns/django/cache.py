@@ -11,11 +11,11 @@ from pycluster.client.errors import ClusterError, WrongTypeError
 from pycluster.client.forks import defer_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.django.add_locks import ADDS, record_reads
 from pycluster.client.patterns.django.arguments import seconds_until, to_seconds
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.deletion import is_lock_state, may_be_lock_state
+from pycluster.client.patterns.django.suppressed_adds import SUPPRESSED_ADDS
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.near.store import MISSING
@@ -85,7 +85,6 @@ class ClusterCache(Backend):
         if process_loads:
             check_plain_read(name)
         near = self.near_cache
-        locks = self._find_locks((name,)) if ADDS and (self._config.name, name) in ADDS else None
         if near is None or (raw := near.lookup(name)) is MISSING:
             driver = self._driver or self._find_driver()
             try:
@@ -103,8 +102,8 @@ class ClusterCache(Backend):
                 return default
             if near is not None:
                 near.record_read(name, raw)
-        if locks:
-            record_reads(locks, {name: raw})
+        if SUPPRESSED_ADDS:
+            self._mark_as_value(name)
         if (value := self._values.decode_plain(raw)) is not MISSING:
             return value
         return self._run(name, self._values.resolve(name, raw, default), default)
@@ -116,7 +115,6 @@ class ClusterCache(Backend):
         if process_loads:
             check_plain_read(name)
         near = self.near_cache
-        locks = self._find_locks((name,)) if ADDS and (self._config.name, name) in ADDS else None
         if near is None or (raw := near.lookup(name)) is MISSING:
             driver = CLIENTS.async_driver(self._config)
             try:
@@ -134,8 +132,8 @@ class ClusterCache(Backend):
                 return default
             if near is not None:
                 near.record_read(name, raw)
-        if locks:
-            record_reads(locks, {name: raw})
+        if SUPPRESSED_ADDS:
+            self._mark_as_value(name)
         if (value := self._values.decode_plain(raw)) is not MISSING:
             return value
         return await self._arun(name, self._values.resolve(name, raw, default), default)
@@ -197,7 +195,7 @@ class ClusterCache(Backend):
         self._mark_as_value(name)
         versions = self._run(name, self._values.tag_versions(tags, ttl_ms), b"") if tags else b""
         value = default() if callable(default) else default
-        if versions or not tags:  # not by `add`, which marks the key as a lock
+        if versions or not tags:
             self._run(name, self._values.add(name, value, ttl_ms, versions), False)
         return self.get(key, value, version)
 
@@ -240,14 +238,14 @@ class ClusterCache(Backend):
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
-        steps = self._touching(name, ttl_ms)
+        steps = self._values.touch(name, ttl_ms)
         return self._run(name, steps, False, on_suppressed)
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
         ttl_ms = self._ttl_ms(timeout)
         on_suppressed = self._suppressed_deletion((name,)) if ttl_ms == 0 else None
-        steps = self._touching(name, ttl_ms)
+        steps = self._values.touch(name, ttl_ms)
         return await self._arun(name, steps, False, on_suppressed)
 
     def delete(self, key: Any, version: int | None = None, prefix: str | None = None) -> bool:
@@ -255,14 +253,14 @@ class ClusterCache(Backend):
         if prefix is not None:
             return self._with_prefix(prefix).delete(key, version)
         name = self.make_and_validate_key(key, version=version)
-        if ADDS and self._drops_deletion(name):
+        if SUPPRESSED_ADDS and self._drops_deletion(name):
             return False
         steps = self._overwriting((name,), self._values.delete_one(name))
         return self._run(name, steps, False, self._suppressed_deletion((name,)))
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version=version)
-        if ADDS and self._drops_deletion(name):
+        if SUPPRESSED_ADDS and self._drops_deletion(name):
             return False
         steps = self._overwriting((name,), self._values.delete_one(name))
         return await self._arun(name, steps, False, self._suppressed_deletion((name,)))

@@ -7,6 +7,7 @@ from typing import Any, Final
 from pycluster.client.errors import NoPermissionError, TryAgainError, UsageError
 from pycluster.client.key_names import describe_key
 from pycluster.client.locks.plain_locking import MARKER_PREFIX, marker_key
+from pycluster.client.patterns.django.add_markers import is_marker_key
 from pycluster.client.patterns.django.key_pattern import KeyPattern
 from pycluster.client.patterns.django.plain_values import (
     PlainValues,
@@ -58,6 +59,8 @@ class KeyDeletion(ScanDeletion):
         self._ambiguous: str | None = None
 
     def _is_candidate(self, key: str) -> bool:
+        if is_marker_key(key):
+            return False
         if self._pattern.matches(key):
             return True
         return self._pattern.is_incomplete and not any(other.matches(key) for other in self._other_caches)

@@ -2,7 +2,7 @@
 
 import logging
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -18,6 +18,7 @@ from pycluster.client.errors import (
 )
 from pycluster.client.key_names import describe_key, describe_keys
 from pycluster.client.patterns.cache.tags import Tags, invalidate_tag_keys, tags_in
+from pycluster.client.patterns.django.add_markers import AddMarkers, find_not_added, marker_key
 from pycluster.client.patterns.django.near_registry import drop_copies
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.freshness.recording import check_plain_read
@@ -73,6 +74,11 @@ return total
 """Returns a large total as a string, because Lua's numbers are doubles."""
 _DELETE_SCRIPT: Final = Script(
     f"""
+if ARGV[2] then
+    local marker = redis.pcall('GET', ARGV[1])
+    if type(marker) == 'string' and marker ~= ARGV[2] then return 0 end
+end
+if ARGV[1] then redis.pcall('UNLINK', ARGV[1]) end
 local head = redis.pcall('GETRANGE', KEYS[1], 0, 32)
 if #head < {HEADER_BYTES} then return redis.call('UNLINK', KEYS[1]) end
 if head:byte(1) == {MAGIC} then
@@ -84,7 +90,10 @@ redis.call('UNLINK', KEYS[1])
 return head
 """
 )
-"""Returns the number of deleted keys, or the value's start with all its tags and any reference to parts."""
+"""Returns the number of deleted keys, or the value's start with all its tags and any reference to parts.
+
+It optionally takes the key of the marker of ``add``, and the only marker despite which it may delete.
+"""
 _PERSISTENT_TAG_TTL_MS: Final = 50 * 365 * 86_400_000
 """The TTL of the tags of a value that never expires."""
 _PLAIN_HEADERS: Final = frozenset(plain_header(code) for code in range(256) if code != ord("l"))
@@ -116,12 +125,14 @@ class PlainValues:
             unless they have tags.
         tag_prefix: Prepended to the keys of tags.
         near: The near cache, if any.
+        markers: The markers of ``add``.
         may_clear_by_script: False once a server has refused the script of ``clear``.
     """
 
     values: ValueCodec
     tag_prefix: str = ""
     near: _Near = None
+    markers: AddMarkers = attrs.field(factory=AddMarkers, init=False)
     may_clear_by_script: bool = attrs.field(default=True, init=False)
     _cas: CompareAndSet = attrs.field(factory=CompareAndSet, init=False)
     _unreadable: deque[str] = attrs.field(factory=lambda: deque(maxlen=_UNREADABLE_KEYS_MAX), init=False)
@@ -156,23 +167,13 @@ class PlainValues:
             self._unreadable.append(key)
             return default
 
-    def get_many(
-        self,
-        keys: Mapping[str, Any],
-        fail_open: bool = False,
-        on_replies: Callable[[dict[str, Any]], None] | None = None,
-    ) -> Steps[dict[Any, Any]]:
-        """Return the values that exist. ``keys`` maps each full key to its name in the result.
-
-        ``on_replies`` receives the reply to each key's GET.
-        """
+    def get_many(self, keys: Mapping[str, Any], fail_open: bool = False) -> Steps[dict[Any, Any]]:
+        """Return the values that exist. ``keys`` maps each full key to its name in the result."""
         check_plain_read(next(iter(keys), ""))
         if self.near is not None:
             replies = yield from _read_through_copies(self.near, keys)
         else:
             replies = yield SendAll(KeyReads(list(keys)))
-        if on_replies is not None:
-            on_replies(dict(zip(keys, replies, strict=True)))
         found, decode_plain = {}, self.decode_plain
         for (key, name), raw in zip(keys.items(), replies, strict=True):
             if raw is not None:
@@ -222,10 +223,10 @@ class PlainValues:
         """Return the current versions of tags, for :meth:`add`. Raises UsageError for an invalid name."""
         return Tags.of(self.tag_prefix, tags or ()).ensure_versions(_tag_ttl_ms(ttl_ms))
 
-    def invalidate(self, tag_keys: list[str], done: dict[str, Any] | None = None) -> Steps[None]:
+    def invalidate(self, tag_keys: Collection[str], done: dict[str, Any] | None = None) -> Steps[None]:
         """Invalidate all values that have any of these tags. See :meth:`set` for ``done``."""
         try:
-            yield from invalidate_tag_keys(tag_keys, done)
+            yield from invalidate_tag_keys(list(tag_keys), done)
         finally:
             drop_copies(tag_keys)
 
@@ -253,7 +254,8 @@ class PlainValues:
             if xx:
                 raise UsageError("nx and xx are mutually exclusive")
             ((key, value),) = values.items()
-            return (yield from self.add(key, value, ttl_ms, (yield from self.tag_versions(tags, ttl_ms))))
+            versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
+            return (yield from self.add(key, value, ttl_ms, versions, may_be_lock=True))
         if xx and not (yield from self.exists(*values)):
             return False
         if ttl_ms == 0:
@@ -261,6 +263,8 @@ class PlainValues:
         versions = (yield from self.tag_versions(tags, ttl_ms)) if tags else b""
         options, access = _set_options(ttl_ms, "XX" if xx else ""), WRITE if xx else IDEMPOTENT
         requests = read_references(values) if self._has_seen_parts else []
+        reads = len(requests)
+        requests += self.markers.expiry_requests(values, ttl_ms)
         first = len(requests)
         for key, value in values.items():
             raw = value.raw if type(value) is Encoded else self.encode(value, versions)
@@ -277,13 +281,33 @@ class PlainValues:
             yield from self._preserve_locks(zip(values, stored, probes, strict=True))
         raise_for_batch(values, stored, done)
         if first:
-            yield from free_parts(values, replies[:first])
+            self.markers.record_expiries(replies[reads:first])
+        if reads:
+            yield from free_parts(values, replies[:reads])
         return None not in stored
 
-    def delete_outdated(self, keys: list[str]) -> Steps[None]:
+    def delete_outdated(self, keys: Collection[str]) -> Steps[None]:
         """Delete the values that a failed write or deletion has left, but no locks with the same names."""
+        yield from self.delete((yield from self._find_values(list(keys))))
+
+    def replay_deletions(self, called_us: Mapping[str, int]) -> Steps[None]:
+        """Like :meth:`delete_outdated`, but keep the keys that ``add`` has set since their monotonic time."""
+        if not (keys := (yield from self._find_values(list(called_us)))):
+            return
+        if (markers := (yield from find_not_added({key: called_us[key] for key in keys}))) is None:
+            yield from self.delete(keys)
+        elif markers:
+            requests = [_DELETE_SCRIPT.request([key], marker_key(key), one) for key, one in markers.items()]
+            try:
+                heads = yield SendAll(requests)
+            finally:
+                drop_copies(markers)
+            yield from free_parts(markers, heads)
+            raise_for_batch(markers, heads, None)
+
+    def _find_values(self, keys: list[str]) -> Steps[list[str]]:
         starts = zip(keys, (yield from self.read_starts(keys)), strict=True)
-        yield from self.delete([key for key, raw in starts if raw and (raw[0] == MAGIC or is_integer(raw))])
+        return [key for key, raw in starts if raw and (raw[0] == MAGIC or is_integer(raw))]
 
     def _preserve_locks(self, writes: Iterable[tuple[str, Any, Any]]) -> Steps[None]:
         """Preserve the overwritten locks, given each key with the replies to its SET and its probe."""
@@ -297,22 +321,41 @@ class PlainValues:
                 self._may_probe_locks = False
                 return
 
-    def add(self, key: str, value: Any, ttl_ms: int | None, versions: bytes = b"") -> Steps[bool]:
-        """Set a missing key, and return whether it was missing. See :meth:`tag_versions` for ``versions``."""
+    def add(
+        self, key: str, value: Any, ttl_ms: int | None, versions: bytes = b"", *, may_be_lock: bool = False
+    ) -> Steps[bool]:
+        """Set a missing key, and return whether it was missing. See :meth:`tag_versions` for ``versions``.
+
+        With ``may_be_lock``, no deletion that was queued earlier deletes the key.
+        """
         check_plain_read(key)
         if ttl_ms == 0:
             return not (yield from self.exists(key))
-        raw = value.raw if type(value) is Encoded else self.encode(value, versions)
-        request = write_request("SET", key, raw, *_set_options(ttl_ms, "NX"))
+        raw, options = self.encode(value, versions), _set_options(ttl_ms, "NX")
+        script = self.markers.add_request(key, raw, ttl_ms, options) if may_be_lock else None
+        if script is not None:
+            reply = yield from self._set_if_missing(key, script)
+            if type(reply) is bytes:
+                self.markers.warn_unmarked(reply.decode(errors="replace"))
+            if not is_refused(reply):
+                return bool(raise_first_error([reply])[0])
+        stored = yield from self._set_if_missing(key, write_request("SET", key, raw, *options))
+        if isinstance(stored, Exception):
+            raise stored
+        if script is not None:  # the script was refused, and not the key
+            self.markers.may_run_scripts = False
+            self.markers.warn_unmarked("scripts are refused")
+        return bool(stored)
+
+    def _set_if_missing(self, key: str, request: Request[Any]) -> Steps[Any]:
+        """Return the reply to a request that acts as ``SET NX``, which may be an error."""
         try:
             start, stored = yield SendAll([_read_start(key), request])
             if stored is None and (not self._is_plain(start) or key in self._unreadable):
                 stored = yield from self._replace_unreadable(key, request)
         finally:
             drop_copies((key,))
-        if isinstance(stored, Exception):
-            raise stored
-        return bool(stored)
+        return stored
 
     def _is_plain(self, start: object) -> bool:
         """Return whether a reply starts a value that has no tags, no parts and a known serializer."""
@@ -365,11 +408,13 @@ class PlainValues:
         """Set a key's TTL and return whether the key exists."""
         if ttl_ms == 0:
             return (yield from self.delete_one(key))
+        expiries = self.markers.expiry_requests((key,), ttl_ms)
         try:
-            replies = yield SendAll([_read_before_write(key), _set_expiry(key, ttl_ms)])
+            replies = yield SendAll([*expiries, _read_before_write(key), _set_expiry(key, ttl_ms)])
         finally:
             drop_copies((key,))
-        start, changed = raise_first_error(replies)
+        start, changed = raise_first_error(replies[-2:])
+        self.markers.record_expiries(replies[:-2])
         if _may_be_invalid(start) or is_multipart(start):
             if (entry := (yield from self._read_valid_entry(key))) is None:
                 return False
@@ -411,22 +456,29 @@ class PlainValues:
         See :meth:`set` for ``done``.
         """
         reads = read_references(keys) if self._has_seen_parts else []
+        before = reads + self.markers.expiry_requests(keys, 0)
         unlinks = KeyUnlinks(list(keys))
         try:
-            replies: list[Any] = yield SendAll([*reads, *unlinks] if reads else unlinks)
+            replies: list[Any] = yield SendAll([*before, *unlinks] if before else unlinks)
         finally:
             drop_copies(keys)
-        counts: list[Any] = replies[len(reads) :]
+        counts: list[Any] = replies[len(before) :]
         if accelerator.find_instances(counts, Exception):
             raise_for_batch(keys, counts, done)
+        self.markers.record_expiries(replies[len(reads) : len(before)])
         if reads:
             yield from free_parts(keys, replies[: len(reads)])
         return counts
 
     def delete_one(self, key: str) -> Steps[bool]:
         """Delete a key and return whether it existed, unless its value had been invalidated."""
+        args = (marker_key(key),) if self.markers.is_enabled else ()
         try:
-            head = yield Send(_DELETE_SCRIPT.request([key])) if self._may_run_scripts else _delete_step(key)
+            head = (
+                yield Send(_DELETE_SCRIPT.request([key], *args))
+                if self._may_run_scripts
+                else _delete_step(key)
+            )
         except ClusterError as exc:
             if not (is_refused(exc) or is_refused(exc.__cause__)):  # the cause is the reply to a retry
                 raise

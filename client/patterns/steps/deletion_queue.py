@@ -39,8 +39,8 @@ EXIT_WAIT_MS: Final = 2_000
 """How long an exiting process waits for the replay."""
 _POLL_INTERVAL_MS: Final = 5
 
-type Delete = Callable[[list[str]], Steps[Any]]
-"""Deletes the values of keys, but no locks. It must be idempotent."""
+type Delete = Callable[[dict[str, int]], Steps[Any]]
+"""Deletes the values of keys, given with their ``called_us``, but no locks. It must be idempotent."""
 type Replay = Callable[[AnyCluster, Callable[[bool], bool]], None]
 """The function of a background thread."""
 type Target = tuple[object, ...]
@@ -54,10 +54,12 @@ class QueuedDeletion:
     Attributes:
         delete: Performs the deletion.
         is_write: Whether it stands for a failed write.
+        called_us: The monotonic time at which the latest failed call started.
     """
 
     delete: Delete
     is_write: bool
+    called_us: int
 
 
 QUEUED: Final[dict[tuple[Target, str], QueuedDeletion]] = {}
@@ -106,32 +108,31 @@ class DeletionQueue:
         for thread in filter(None, threads.values()):
             thread.kill()  # a greenlet survives a fork
 
-    def add(
-        self, client: AnyCluster, keys: Iterable[str], delete: Delete, replay: Replay, *, is_write: bool
-    ) -> int:
+    def add(self, client: AnyCluster, keys: Iterable[str], deletion: QueuedDeletion, replay: Replay) -> int:
         """Queue the deletion of keys, and return the number of keys that could not be queued."""
         target, names = target_of(client), [canonical_key(key) for key in keys]
         with self._lock:
             is_first = bool(names) and target not in self._threads
             if is_first and not self._start_thread(target, replay, client):
                 return len(names)
-            rejected = sum(not self._add((target, name), delete, is_write) for name in names)
+            rejected = sum(not self._add((target, name), deletion) for name in names)
         if is_first:
             log.warning(
                 "a deletion or write has failed; its key is deleted as soon as its shard accepts that"
             )
         return rejected
 
-    def _add(self, name: tuple[Target, str], delete: Delete, is_write: bool) -> bool:
+    def _add(self, name: tuple[Target, str], deletion: QueuedDeletion) -> bool:
+        is_write, called_us = deletion.is_write, deletion.called_us
         if (earlier := QUEUED.get(name)) is not None:
-            is_write = earlier.is_write
+            is_write, called_us = earlier.is_write, max(called_us, earlier.called_us)
         elif is_write:
             if self._write_count >= WRITES_MAX:
                 return False
             self._write_count += 1
         elif len(QUEUED) - self._write_count >= DELETIONS_MAX:
             return False
-        QUEUED[name] = QueuedDeletion(delete, is_write)
+        QUEUED[name] = QueuedDeletion(deletion.delete, is_write, called_us)
         return True
 
     def _start_thread(self, target: Target, replay: Replay, client: AnyCluster) -> bool:
@@ -200,7 +201,7 @@ class DeletionQueue:
         while batches:
             delete, keys = batches.pop()
             try:
-                yield from delete(keys)
+                yield from delete({key: claimed[key].called_us for key in keys})
             except ClusterError as exc:
                 if assess_failure(exc).falls_back or isinstance(exc, (AuthenticationError, ClosedError)):
                     errors |= dict.fromkeys(keys, exc)

@@ -16,6 +16,7 @@ from pycluster.client.patterns.steps.deletion_queue import (
     DELETIONS,
     QUEUED,
     Delete,
+    QueuedDeletion,
     Target,
     queued_by_shard,
     target_of,
@@ -25,6 +26,7 @@ from pycluster.client.patterns.steps.outages import AnyCluster
 from pycluster.client.patterns.steps.own_client import own_client
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.routing.outages import assess_failure
+from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)
 
@@ -36,10 +38,16 @@ BATCH_SIZE: Final = 1_000
 
 
 def queue_deletions(
-    client: AnyCluster, keys: Iterable[str], delete: Delete, *, is_write: bool = False
+    client: AnyCluster,
+    keys: Iterable[str],
+    delete: Delete,
+    *,
+    is_write: bool = False,
+    called_us: int | None = None,
 ) -> int:
     """Queue the deletion of keys, and return the number of keys that could not be queued."""
-    return DELETIONS.add(client, keys, delete, replay_in_background, is_write=is_write)
+    deletion = QueuedDeletion(delete, is_write, clock.monotonic_us() if called_us is None else called_us)
+    return DELETIONS.add(client, keys, deletion, replay_in_background)
 
 
 def replay_in_background(source: AnyCluster, should_exit: Callable[[bool], bool]) -> None:

@@ -7,8 +7,9 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import anyio
 import pytest
@@ -22,11 +23,10 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, ClusterError, DeadlineExceededError
 from pycluster.client.patterns import AsyncCache, AsyncWriteThrough, Cache, dropped_invalidations
-from pycluster.client.patterns.django import ClusterCache, add_locks
-from pycluster.client.patterns.django import backend as django_backend
+from pycluster.client.patterns.django import ClusterCache, add_markers, plain_values, suppressed_adds
 from pycluster.client.patterns.steps import deletion_queue, deletion_replay
 from pycluster.client.patterns.steps.deletion_queue import DELETIONS, QUEUED, target_of
-from pycluster.client.patterns.steps.steps import Sleep
+from pycluster.client.patterns.steps.steps import Sleep, Steps
 from pycluster.client.routing import circuit_breaker
 
 type Call = Callable[[Any], object]
@@ -68,15 +68,6 @@ def cache(server: StandaloneValkey, monkeypatch: pytest.MonkeyPatch) -> ClusterC
 @pytest.fixture
 def no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(deletion_replay, "replay_in_background", Mock())
-
-
-@pytest.fixture
-def now_ms(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    """The clock by which the locks of ``add`` expire."""
-    now = Mock(return_value=0)
-    for module in (add_locks, django_backend):
-        monkeypatch.setattr(module, "clock", Mock(monotonic_ms=now))
-    return now
 
 
 def make_backend(server: StandaloneValkey, prefix: str, options: dict[str, Any]) -> ClusterCache:
@@ -275,35 +266,157 @@ def test_replay_releases_no_lock(server, cache):
     assert dropped_invalidations() == drops + 2
 
 
-@pytest.mark.parametrize(("elapsed_s", "holder"), [(59, None), (60, "theirs")])
+ACQUIRING_CALLS: dict[str, Call] = {
+    "add": lambda cache: cache.add("key", "token", 600),
+    "aadd": lambda cache: asyncio.run(cache.aadd("key", "token", 600)),
+    "nx": lambda cache: cache.set("key", "token", 600, nx=True),
+    "no TTL": lambda cache: cache.add("key", "token", None),
+}
+
+
+def expire(server: StandaloneValkey, cache: ClusterCache) -> None:
+    """End the TTL of "key"."""
+    send_command(server.address, "DEL", cache.make_key("key"))
+
+
+def marker_ttl_ms(server: StandaloneValkey, cache: ClusterCache) -> int:
+    return int(send_command(server.address, "PTTL", add_markers.marker_key(cache.make_key("key"))))
+
+
+@pytest.fixture
+def as_other_process(server: StandaloneValkey, cache: ClusterCache) -> Callable[[Call], object]:
+    """Runs a call without this process's queue, suppressed calls and ID."""
+
+    def run(call: Call) -> object:
+        with (
+            patch.dict(QUEUED, clear=True),
+            patch.dict(suppressed_adds.SUPPRESSED_ADDS, clear=True),
+            patch.object(add_markers, "_PROGRAM_ID", "other"),
+        ):
+            return call(make_backend(server, cache.key_prefix, {**LENIENT, "timeout_s": 30}))
+
+    return run
+
+
 @pytest.mark.parametrize("release", ["delete", "adelete_many", "set", "expire at once"])
-@pytest.mark.parametrize(
-    "acquire",
-    [
-        lambda cache: cache.add("key", "ours", 60),
-        lambda cache: asyncio.run(cache.aadd("key", "ours", 60)),
-        lambda cache: cache.set("key", "ours", 60, nx=True),
-        lambda cache: cache.add("key", "ours", 30) and cache.touch("key", 60),
-        lambda cache: cache.add("key", "ours", 30) and cache.set("key", "ours", 60),
-        lambda cache: cache.add("key", "ours", 30) and cache.get("key") and cache.touch("key", 60),
-        lambda cache: cache.add("key", 7, 60) and cache.get("key") == 7,
-        lambda cache: cache.add("key", "ours", 60) and asyncio.run(cache.aget("key")),
-        lambda cache: cache.add("key", "ours", 60) and cache.get_many(["key", "other"]),
-        lambda cache: cache.add("key", "ours", 60) and cache.has_key("key") and cache.ttl("key"),
-        lambda cache: cache.add("key", "ours", 60) and cache.get_or_set("key", "another thread's"),
-    ],
-)
-def test_queued_release_lapses_with_the_ttl_of_its_lock(
-    server, cache, no_thread, now_ms, acquire, release, elapsed_s, holder
-):
+@pytest.mark.parametrize("acquire", ACQUIRING_CALLS)
+def test_queued_release_frees_the_callers_own_lock(server, cache, no_thread, acquire, release):
     assert cache.delete("key")
-    assert acquire(cache)
+    assert ACQUIRING_CALLS[acquire](cache)
     with refusing_writes(server):
         DELETING_CALLS[release](cache)
-    now_ms.return_value = elapsed_s * 1_000
-    if holder:
-        send_command(server.address, "SET", cache.make_key("key"), cache._values.encode(holder))
-    assert (cache.get("key"), len(QUEUED)) == (holder, 0)
+    assert (cache.get("key"), len(QUEUED), marker_ttl_ms(server, cache)) == (None, 0, -2)
+
+
+@pytest.mark.parametrize("acquire", ACQUIRING_CALLS)
+@pytest.mark.parametrize(
+    ("is_overdue", "releases"),
+    [
+        (False, ["delete"]),
+        (True, ["delete"]),
+        (False, ["delete", "delete"]),
+        (False, ["set", "adelete_many"]),
+    ],
+)
+def test_queued_release_spares_the_next_holder(
+    server, cache, no_thread, as_other_process, acquire, is_overdue, releases
+):
+    assert cache.delete("key")
+    assert cache.add("key", "token", 60)
+    if is_overdue:
+        expire(server, cache)
+    with refusing_writes(server):
+        for release in releases:
+            DELETING_CALLS[release](cache)
+    expire(server, cache)
+    assert as_other_process(ACQUIRING_CALLS[acquire])
+    assert (len(QUEUED), cache.get("key"), len(QUEUED)) == (1, "token", 0)
+
+
+def test_release_after_the_ttl_of_a_suppressed_add_is_not_queued(server, cache, no_thread, monkeypatch):
+    drops = dropped_invalidations()
+    with refusing_writes(server):
+        assert cache.add("key", "token", 60)
+        monkeypatch.setattr(suppressed_adds, "clock", Mock(monotonic_ms=lambda: sys.maxsize))
+        cache.delete("key")
+    assert (len(QUEUED), cache.get("key"), dropped_invalidations()) == (0, "old", drops + 1)
+
+
+def test_value_that_add_has_filled_is_deleted_after_an_overwrite(server, cache, no_thread, as_other_process):
+    assert cache.add("row", "ours", 1)
+    assert as_other_process(lambda other: other.set("row", "theirs", 600))
+    with refusing_writes(server):
+        cache.delete("row")
+    assert cache.get("row") is None
+
+
+def test_value_that_another_process_has_added_earlier_is_deleted(server, cache, no_thread, as_other_process):
+    assert as_other_process(lambda other: other.add("row", "theirs", 600))
+    marker = add_markers.marker_key(cache.make_key("row"))
+    added_us, writer = cache._client.get(marker).split(maxsplit=1)
+    send_command(server.address, "SET", marker, b"%d %s" % (int(added_us) - 60_000_000, writer))
+    with refusing_writes(server):
+        cache.delete("row")
+    assert cache.get("row") is None
+
+
+def test_replay_spares_a_lock_that_is_acquired_between_its_commands(
+    server, cache, no_thread, as_other_process, monkeypatch
+):
+    def find_and_acquire(called_us: dict[str, int]) -> Steps[dict[str, bytes] | None]:
+        markers = yield from add_markers.find_not_added(called_us)
+        expire(server, cache)
+        assert as_other_process(ACQUIRING_CALLS["add"])
+        return markers
+
+    monkeypatch.setattr(plain_values, "find_not_added", find_and_acquire)
+    with refusing_writes(server):
+        cache.delete("key")
+    assert cache.get("key") == "token"
+
+
+@pytest.mark.parametrize(
+    ("change", "ttl_s"),
+    [
+        (lambda cache: cache.touch("key", 6_000), 6_000),
+        (lambda cache: cache.set("key", "token", 6_000), 6_000),
+        (lambda cache: cache.persist("key"), 86_400),
+        (lambda cache: cache.delete("key"), 0),
+        (lambda cache: cache.delete_many(["key"]), 0),
+        (lambda cache: cache.delete_pattern("k*"), 0),
+    ],
+)
+def test_marker_expires_with_its_key(server, cache, change, ttl_s):
+    assert cache.delete("key")
+    assert cache.add("key", "token", 600)
+    assert marker_ttl_ms(server, cache) == pytest.approx(600_000, abs=30_000)
+    assert change(cache)
+    assert marker_ttl_ms(server, cache) == pytest.approx(ttl_s * 1_000, abs=30_000)
+
+
+def test_marker_is_neither_listed_nor_counted(cache):
+    assert cache.add("{a}lock", 1)
+    assert (cache.keys("{a}*"), cache.delete_pattern("{a}*")) == (["{a}lock"], 1)
+
+
+def test_strict_cache_and_get_or_set_write_no_marker(server, cache):
+    assert cache.delete("key")
+    assert (cache.get_or_set("key", 1), marker_ttl_ms(server, cache), cache.delete("key")) == (1, -2, True)
+    assert make_backend(server, cache.key_prefix, {}).add("key", 1)
+    assert marker_ttl_ms(server, cache) == -2
+
+
+@pytest.mark.parametrize("rules", [["~*", "-@scripting"], ["~*", "-time"], ["~*key"]])
+def test_user_who_cannot_write_markers_still_adds_and_replays(server, cache, no_thread, caplog, rules):
+    user = cache.key_prefix
+    send_command(server.address, "ACL", "SETUSER", user, "on", ">secret", "+@all", *rules)
+    limited = make_backend(server, user, {**LENIENT, "username": user, "password": "secret"})
+    assert [limited.add("a-key", 1), limited.add("a-key", 2), limited.add("b-key", 3)] == [True, False, True]
+    assert (limited.touch("a-key"), limited.set("a-key", 4), limited.delete("b-key")) == (True, True, True)
+    assert caplog.text.count("may release a lock") == 1
+    with refusing_writes(server):
+        limited.delete("a-key")
+    assert (limited.get("a-key"), len(QUEUED)) == (None, 0)
 
 
 def interrupt_next_call(
@@ -323,60 +436,22 @@ def interrupt_next_call(
     monkeypatch.setattr(driver.client, "run", run_and_interrupt)
 
 
-@pytest.mark.parametrize(
-    ("elapsed_s", "ttl_s", "is_kept"),
-    [(61, 600, True), (20, 60, True), (20, 30, False), (20, 600, False)],
-    ids=["expired", "acquired again", "older value", "value with another TTL"],
-)
+@pytest.mark.parametrize("acquire", ACQUIRING_CALLS)
+@pytest.mark.parametrize("is_other_process", [False, True])
 def test_release_that_timed_out_spares_the_next_holder(
-    server, cache, no_thread, now_ms, monkeypatch, elapsed_s, ttl_s, is_kept
+    cache, no_thread, as_other_process, monkeypatch, acquire, is_other_process
 ):
     def time_out() -> None:
-        now_ms.return_value = elapsed_s * 1_000
-        send_command(server.address, "SET", cache.make_key("mutex"), 1, "EX", ttl_s)
+        call = ACQUIRING_CALLS[acquire]
+        assert as_other_process(call) if is_other_process else pool.submit(call, cache).result()
         raise DeadlineExceededError("the reply", None, maybe_executed=True, is_local=True)
 
-    assert cache.add("mutex", 1, 60)
+    assert cache.delete("key")
+    assert cache.add("key", "token", 60)
     interrupt_next_call(monkeypatch, cache, time_out)
-    assert (cache.delete("mutex"), len(QUEUED)) == (False, 1)
-    assert cache.has_key("mutex") == is_kept
-
-
-@pytest.mark.parametrize("overlapping", [ClusterCache.get, ClusterCache.delete])
-def test_lock_is_remembered_despite_an_overlapping_call_of_another_thread(
-    server, cache, no_thread, now_ms, monkeypatch, overlapping
-):
-    def acquire() -> None:
-        send_command(server.address, "DEL", cache.make_key("mutex"))
-        assert cache.add("mutex", "second", 60)
-
-    assert cache.add("mutex", "first", 1)
-    send_command(server.address, "SET", cache.make_key("mutex"), 1)
-    interrupt_next_call(monkeypatch, cache, acquire)
-    assert overlapping(cache, "mutex")
-    with refusing_writes(server):
-        cache.delete("mutex")
-    now_ms.return_value = 60_000
-    assert cache.has_key("mutex")
-
-
-@pytest.mark.parametrize(
-    ("value", "use"),
-    [
-        ("ours", lambda cache, other: other.set("row", "theirs") and cache.get("row")),
-        ("ours", lambda cache, other: other.set("row", "theirs") and cache.get_many(["row"])),
-        ("ours", lambda cache, _: cache.set("row", "changed")),
-        ("long" * 100, lambda cache, _: cache.get("row")),
-    ],
-    ids=["get", "get_many", "set", "long"],
-)
-def test_value_that_add_has_filled_is_deleted_after_that_ttl(server, cache, no_thread, now_ms, value, use):
-    assert cache.add("row", value, 60)
-    assert use(cache, make_backend(server, cache.key_prefix, {"timeout_s": 30}))
-    with refusing_writes(server):
-        cache.delete("row")
-    now_ms.return_value = 60_000
-    assert cache.get("row") is None
+    with ThreadPoolExecutor() as pool:
+        assert (cache.delete("key"), len(QUEUED)) == (False, 1)
+    assert cache.get("key") == "token"
 
 
 def test_failed_renewal_of_a_lock_that_was_never_held_deletes_nothing(server, cache, no_thread):
