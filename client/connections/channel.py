@@ -268,5 +268,7 @@ class Channel:
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
+        if IS_CURRENT[0] and not self._is_inherited:  # a socket's options are shared with the parent
+            tcp.discard_undelivered_at_close(self.raw_socket)
         with contextlib.suppress(OSError):
             self._socket.close()

@@ -11,6 +11,7 @@ import contextlib
 import errno
 import math
 import socket
+import struct
 import sys
 from typing import Final
 
@@ -68,7 +69,7 @@ def set_keepalive(sock: socket.socket, values: tuple[int, int, int]) -> None:
             _set_option(sock, socket.IPPROTO_TCP, option, value)
 
 
-def _set_option(sock: socket.socket, level: int, option: int, value: int) -> None:
+def _set_option(sock: socket.socket, level: int, option: int, value: int | bytes) -> None:
     # Old Windows versions lack some options, and macOS rejects all of them once the peer has reset the
     # connection. The next `send` or `recv` reports that reset.
     with contextlib.suppress(OSError):
@@ -81,6 +82,12 @@ def unacknowledged_bytes(sock: socket.socket) -> int:
         with contextlib.suppress(OSError):  # some sandboxes lack the request
             return int.from_bytes(fcntl.ioctl(sock.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
     return 0
+
+
+def discard_undelivered_at_close(sock: socket.socket) -> None:
+    """Keep the kernel from delivering commands after the close, long after their callers have given up."""
+    if is_tcp(sock) and unacknowledged_bytes(sock):
+        _set_option(sock, socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def has_stopped_acknowledging(sock: socket.socket, blackout_s: float) -> bool:
