@@ -354,7 +354,7 @@ def test_value_that_another_process_has_added_earlier_is_deleted(server, cache, 
     assert as_other_process(lambda other: other.add("row", "theirs", 600))
     marker = add_markers.marker_key(cache.make_key("row"))
     added_us, writer = cache._client.get(marker).split(maxsplit=1)
-    send_command(server.address, "SET", marker, b"%d %s" % (int(added_us) - 60_000_000, writer))
+    cache._client.set(marker, b"%d %s" % (int(added_us) - 60_000_000, writer))
     with refusing_writes(server):
         cache.delete("row")
     assert cache.get("row") is None
