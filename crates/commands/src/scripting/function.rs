@@ -132,7 +132,12 @@ fn load(call: &mut Call<'_>) -> CommandResult {
         server.scripting.functions.load(&library)?;
     }
     call.reply.bulk(&library.name);
-    call.server.scripting.libraries.insert(library);
+    let scripting = &mut call.server.scripting;
+    scripting.libraries.insert(library);
+    if call.keys.expires_by_own_clock() {
+        // Catching up with two changes would compare all libraries.
+        scripting.functions.sync_with(&scripting.libraries);
+    }
     call.dirty += 1;
     Ok(())
 }

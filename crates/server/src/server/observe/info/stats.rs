@@ -127,11 +127,14 @@ fn write_refusals(subject: &InfoContext<'_>, fields: &mut Fields) {
     }
 }
 
+const SAMPLED_DATABASES_MAX: usize = 16;
+
 /// Estimates by sampling which fraction (0.0 to 1.0) of the keys with a TTL have already expired.
 fn estimate_expired_fraction(subject: &InfoContext<'_>) -> f64 {
     let now_ms = subject.server.now.unix_ms();
     let databases = subject.keyspace.database_numbers().map(|index| subject.keyspace.database(index));
     let samples = databases.map(|database| database.sample_ttls(now_ms));
+    let samples = samples.filter(|sample| sample.keys > 0).take(SAMPLED_DATABASES_MAX);
     let (expired, keys) = samples.fold((0, 0), |sum, sample| (sum.0 + sample.expired, sum.1 + sample.keys));
     expired as f64 / keys.max(1) as f64
 }
