@@ -169,7 +169,8 @@ def _answers_ping(server: Server) -> bool:
                 reply = wire.call(b"PING").raw
             # If another process took the port, ours exits, so check that it is still running.
             if not reply.startswith(b"-LOADING "):
-                return reply == b"+PONG\r\n" and server.process.poll() is None
+                # A server that starts on a full disk may be unable to append to its AOF.
+                return reply.startswith((b"+PONG\r\n", b"-MISCONF ")) and server.process.poll() is None
         except OSError, WireError:
             pass
         time.sleep(0.01)

@@ -28,6 +28,7 @@ RESET_LOCKS = {
     "patterns/steps/blocking_driver.py",
     "patterns/steps/deletion_queue.py",
     "patterns/steps/dropped.py",
+    "pubsub/subscriptions.py",
 }
 """The files whose locks a forked child replaces or never uses."""
 
