@@ -35,10 +35,7 @@ REDIS_PORT, CACHE_PORT, MEMCACHED_PORT = 6379, 16380, 16381
 PASSWORD, JOBS, VALUE = "hunter2", [f"job-{number}" for number in range(100)], "v" * 8_000
 CACHED_KEYS = [f"cached-{number}" for number in range(100)]
 AUTO = "cluster.enabled=true,cluster.placement=auto"
-BOTH_PORTS = (
-    "redisPort.enabled=true",
-    "cluster.enabled=true,cachePort.enabled=true,cluster.maxmemoryPolicy=allkeys-lru",
-)
+BOTH_PORTS = ("cluster.enabled=true,cachePort.enabled=true,cluster.maxmemoryPolicy=allkeys-lru",)
 OWN_SECRETS = "auth.usersExistingSecret=redis,hosts.existingSecret=redis"
 SECRETS = {("Secret", "redis"): {"stringData": {"default": PASSWORD, "secret": "s" * 64}}}
 TLS, USER = "tls.enabled=true,tls.existingSecret=tls", f"auth.aclConfig=user {APPLICATION_RULES}"

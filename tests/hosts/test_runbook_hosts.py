@@ -92,6 +92,8 @@ def test_host_is_removed_and_joins_again(runbook: Runbook) -> None:
     runbook.run(fourth, down)
     shutil.rmtree(fourth.cli.path)
     runbook.finish(*hosts[:3])
+    # The power cut may have emptied some of the cache's shards.
+    runbook.fill(*hosts[:3])
     runbook.run(fourth, _join_command(4))
     runbook.finish(*hosts)
 

@@ -42,6 +42,11 @@ def lose(survivor: Host, *hosts: Host) -> int:
 
 
 def restore_and_finish(runbook: Runbook, restore: str, lost_slots: int, *hosts: Host) -> None:
+    restore_lost_data(runbook, restore, lost_slots, *hosts)
+    runbook.finish(*hosts)
+
+
+def restore_lost_data(runbook: Runbook, restore: str, lost_slots: int, *hosts: Host) -> None:
     """Add memory and restore the lost data, which must not undo newer changes."""
     lost = [key for key in runbook.keys[CACHE_PORT] if lost_slots >> key_slot(key.encode()) & 1]
     for host in hosts:
@@ -53,7 +58,6 @@ def restore_and_finish(runbook: Runbook, restore: str, lost_slots: int, *hosts: 
         runbook.run(hosts[0], restore)
         assert client.mget(deleted, changed, lost[0]) == [None, b"newer", b"newer"]
     runbook.keys[CACHE_PORT] = [*kept, *lost[1:]]
-    runbook.finish(*hosts)
 
 
 @pytest.mark.extended
@@ -184,9 +188,11 @@ def test_lost_shards_are_restored_with_manual_placement(runbook: Runbook, *, is_
     for line in second.cli.run("doctor").stdout.splitlines():
         if "has no replica" in line:
             follow_advice(second.cli, line)
-    restore_and_finish(runbook, restore, lost_slots, *hosts)
+    restore_lost_data(runbook, restore, lost_slots, *hosts)
+    # The final power cut empties a cache, including its functions.
     with second.client(CACHE_PORT) as client:
         assert client.fcall("answer", 1, runbook.keys[CACHE_PORT][-1]) == 42
+    runbook.finish(*hosts)
 
 
 @pytest.mark.extended

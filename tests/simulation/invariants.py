@@ -80,8 +80,9 @@ class Invariants:
         if known is cluster_map:
             self._check_settings(cluster_map)
             self._check_empty_promotions(cluster_map)
-            self._check_granted_locks(cluster_map)
+        # These checks read the present state of the processes, so they do not apply to an older map.
         if cluster_map is self.newest:
+            self._check_granted_locks(cluster_map)
             self._check_remote_sets(cluster_map)
 
     def _check_remote_sets(self, cluster_map: ClusterMap) -> None:
