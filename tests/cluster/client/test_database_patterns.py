@@ -324,9 +324,9 @@ def test_unreadable_unwritten_value_raises_until_it_is_written(
         writer, reader = (Cache(cluster, prefix="pickled:", serializer=one) for one in ("pickle", "json"))
         rows = WriteBehind(writer, "rows", database.write_all, ttl=600)
         rows.set("a", 2)
-        with pytest.raises(UnreadableValueError, match="pickled:a has a write-behind value"):
+        with pytest.raises(UnreadableValueError, match=r"pickled:\.\.\.#\w+ has a write-behind value"):
             reader.get_or_load("a", lambda: database.read("a"), 60)
-        with pytest.raises(UnreadableValueError, match="pickled:a has a write-behind value"):
+        with pytest.raises(UnreadableValueError, match=r"pickled:\.\.\.#\w+ has a write-behind value"):
             reader.get_or_load_many(["a"], lambda _: {"a": database.read("a")}, 60)
         assert writer.get("a") == 2
         with rows:
