@@ -106,12 +106,14 @@ def test_migrate_waits_for_the_fsync_of_the_target(command_line: CommandLine) ->
     port = start(command_line, 2, 0)
     source, target, slot = node(port), node(port + 1), key_slot(b"b")
     source.mset(DATA)
-    target.execute_command("CLUSTER", "SETSLOT", slot, "IMPORTING", source.execute_command("CLUSTER", "MYID"))
-    source.execute_command("CLUSTER", "SETSLOT", slot, "MIGRATING", target.execute_command("CLUSTER", "MYID"))
-    # Now only the migration can make this write durable.
     target.config_set("appendfsync", "no")
     target.set("a", "v")
+    # This check comes first, because WAITAOF itself starts an fsync while a slot is open.
     assert target.pipeline().waitaof(1, 0, 0).execute() == [[0, 0]]
+    target.execute_command("CLUSTER", "SETSLOT", slot, "IMPORTING", source.execute_command("CLUSTER", "MYID"))
+    source.execute_command("CLUSTER", "SETSLOT", slot, "MIGRATING", target.execute_command("CLUSTER", "MYID"))
+    # Only the migration can make this write durable.
+    target.set("a", "v")
     source.migrate("127.0.0.1", port + 1, [*DATA], 0, 30_000)
     assert target.pipeline().waitaof(1, 0, 0).execute() == [[1, 0]]
     assert (source.dbsize(), target.dbsize()) == (0, KEYS + 1)
