@@ -204,24 +204,27 @@ def test_fail_fast_waiter_outwaits_a_node_that_is_not_silent(server, threads, mo
     """Each wait for the reply counts in full, but takes almost no time."""
 
     def wait_briefly(interests, timeout_ms):
+        # Only this thread sends the parts of the reply, so that they stay in order.
         ready = wait_ready(interests, 1)
         if not ready and pool.waiters:
             offset_ms[0] += timeout_ms
-            if holder == "slow" and next(waits) % 2:
-                server.push(b"x")
+            if holder == "slow" and next(waits) % 2 == 0:
+                server.push(b"+")
+            if offset_ms[0] > 10 * BUDGET.limit_ms:
+                monkeypatch.setattr(waiting, "wait_ready", wait_ready)
+                server.push(b"\r\n" if holder == "slow" else b"_\r\n")
         return ready
 
     offset_ms, waits, monotonic_ms = [0], itertools.count(), clock.monotonic_ms
     with Cluster(*server.address, pool_size_max=1, timeout_s=600_000) as client:
         transaction, pool = hold_only_connection(client)
-        server.script = reply_sequence(b"+" if holder == "slow" else b"", b"+v\r\n")
+        server.script = reply_sequence(b"", b"+v\r\n")
         monkeypatch.setattr(waiting, "wait_ready", wait_briefly)
         monkeypatch.setattr(clock, "monotonic_ms", lambda: monotonic_ms() + offset_ms[0])
         held = threads.submit(transaction.get if holder == "slow" else transaction.blpop, "k")
         queued = threads.submit(client.run, GET, BUDGET)
-        wait_until(lambda: offset_ms[0] > 10 * BUDGET.limit_ms or queued.done(), "a long wait")
-        monkeypatch.setattr(waiting, "wait_ready", wait_ready)
-        server.push(b"\r\n" if holder == "slow" else b"_\r\n")
+        wait_until(lambda: held.done() or queued.done(), "a long wait")
+        assert not queued.done(), queued.exception()
         held.result()
         transaction.reset()
         assert queued.result() == b"v"
