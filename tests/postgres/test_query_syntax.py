@@ -44,7 +44,9 @@ def test_table_that_only_a_nonconforming_string_reveals_is_in_doubt(shop, caplog
 
 @pytest.fixture(scope="module")
 def extension(module_shop):
-    module_shop.write(EXTENSION_SQL)
+    module_shop.write(EXTENSION_SQL + "CREATE TABLE plots (id int PRIMARY KEY);")
+    # The follower may invalidate values until it follows the new tables, of which only this one is cacheable.
+    module_shop.cached("SELECT id FROM plots").warm()
 
 
 @pytest.mark.usefixtures("extension")
