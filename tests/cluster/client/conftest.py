@@ -1,3 +1,4 @@
+import uuid
 from collections.abc import Iterator
 
 import pytest
@@ -49,6 +50,12 @@ def address(request: pytest.FixtureRequest) -> tuple[str, int]:
         return valkey.address
     own: LocalCluster = request.getfixturevalue("pycluster_cluster")
     return own.address
+
+
+@pytest.fixture
+def channel() -> bytes:
+    """An unused channel name. Valkey's cluster bus can deliver an earlier test's messages to a node late."""
+    return uuid.uuid4().hex.encode()
 
 
 @pytest.fixture

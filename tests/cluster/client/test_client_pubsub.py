@@ -29,50 +29,54 @@ def _message(kind: str, channel: bytes, data: Any, pattern: bytes | None = None)
 
 @PROTOCOLS
 def test_channel_pattern_and_sharded_subscriptions_receive_messages(
-    shell: str, address: tuple[str, int], protocol: int
+    shell: str, address: tuple[str, int], protocol: int, channel: bytes
 ) -> None:
+    news, pattern, more = channel + b":news", channel + b":n*", channel + b":more"
+
     async def scenario(client: Any) -> None:
         async with client.pubsub() as subscriber:
-            await subscriber.subscribe("news")
-            assert await subscriber.get_message(timeout=5) == _message("subscribe", b"news", 1)
-            await subscriber.psubscribe("n*")
-            assert await subscriber.get_message(timeout=5) == _message("psubscribe", b"n*", 2)
-            await client.publish("news", "hello")
+            await subscriber.subscribe(news)
+            assert await subscriber.get_message(timeout=5) == _message("subscribe", news, 1)
+            await subscriber.psubscribe(pattern)
+            assert await subscriber.get_message(timeout=5) == _message("psubscribe", pattern, 2)
+            await client.publish(news, "hello")
             received = [await subscriber.get_message(timeout=5) for _ in range(2)]
-            assert _message("message", b"news", b"hello") in received
-            assert _message("pmessage", b"news", b"hello", b"n*") in received
+            assert _message("message", news, b"hello") in received
+            assert _message("pmessage", news, b"hello", pattern) in received
             channels = [f"sharded:{number}" for number in range(9)]
             await subscriber.ssubscribe(*channels)
             confirmed = [await subscriber.get_message(timeout=5) for _ in channels]
             assert {message["channel"].decode() for message in confirmed} == set(channels)
-            for channel in channels:
-                assert await client.spublish(channel, "x") == 1
+            for name in channels:
+                assert await client.spublish(name, "x") == 1
             received = [await subscriber.get_message(timeout=5) for _ in channels]
             assert {message["channel"].decode() for message in received} == set(channels)
             await subscriber.sunsubscribe("sharded:1")
             assert (await subscriber.get_message(timeout=5))["type"] == "sunsubscribe"
             assert await client.spublish("sharded:1", "x") == 0
             assert await subscriber.get_message() is None
-            await subscriber.subscribe("more")
-            await client.publish("more", "x")
+            await subscriber.subscribe(more)
+            await client.publish(more, "x")
             received = [await subscriber.get_message(ignore_subscribe_messages=True, timeout=5)]
-            assert received == [_message("message", b"more", b"x")]
+            assert received == [_message("message", more, b"x")]
 
     shells.run(shell, scenario, address, protocol=protocol)
 
 
-def test_a_handler_gets_the_messages_of_its_channel(shell: str, valkey_cluster: Any) -> None:
+def test_a_handler_gets_the_messages_of_its_channel(shell: str, valkey_cluster: Any, channel: bytes) -> None:
+    handled, other = channel + b":handled", channel + b":other"
+
     async def scenario(client: Any) -> None:
         received: list[Any] = []
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
-            await subscriber.subscribe("other", handled=received.append)
+            await subscriber.subscribe(other, **{handled.decode(): received.append})
             await subscriber.get_message(timeout=0.1)
-            await client.publish("handled", "1")
-            await client.publish("other", "2")
-            assert await subscriber.get_message(timeout=5) == _message("message", b"other", b"2")
+            await client.publish(handled, "1")
+            await client.publish(other, "2")
+            assert await subscriber.get_message(timeout=5) == _message("message", other, b"2")
             while not received:
                 await subscriber.get_message(timeout=0.01)
-            assert received == [_message("message", b"handled", b"1")]
+            assert received == [_message("message", handled, b"1")]
 
     shells.run(shell, scenario, valkey_cluster.address)
 
@@ -217,21 +221,21 @@ def test_client_error_in_a_handler_is_raised_and_loses_no_message(shell: str) ->
 
 @PROTOCOLS
 def test_subscriber_that_polls_less_often_than_its_timeout_loses_no_message(
-    shell: str, address: tuple[str, int], protocol: int
+    shell: str, address: tuple[str, int], protocol: int, channel: bytes
 ) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
-            await subscriber.subscribe("rare")
+            await subscriber.subscribe(channel)
             (link,) = subscriber._links.values()
             absence_ms = client.options.timeout_ms + 1_000
             # The first poll sends a PING, and returns before the reply arrives.
             link.last_received_ms -= absence_ms
             with mock.patch.object(subscriptions, "wait_ready", return_value=[]):
                 assert await subscriber.get_message() is None
-            await client.publish("rare", "hello")
+            await client.publish(channel, "hello")
             wait_until(link.connection.is_readable, "the reply")
             link.last_received_ms -= absence_ms
             link.last_ping_ms -= absence_ms
-            assert await subscriber.get_message(timeout=30) == _message("message", b"rare", b"hello")
+            assert await subscriber.get_message(timeout=30) == _message("message", channel, b"hello")
 
     shells.run(shell, scenario, address, protocol=protocol)

@@ -41,7 +41,7 @@ def _confirm(command: list[bytes]) -> bytes:
 @LOOPS
 @pytest.mark.parametrize("prefix", ["", "p", "s"])
 def test_concurrent_subscriptions_all_receive_their_messages(
-    loop: str, address: tuple[str, int], prefix: str
+    loop: str, address: tuple[str, int], prefix: str, channel: bytes
 ) -> None:
     async def scenario(client: Any) -> None:
         async with client.pubsub(ignore_subscribe_messages=True) as subscriber:
@@ -56,12 +56,14 @@ def test_concurrent_subscriptions_all_receive_their_messages(
             await getattr(subscriber, f"{prefix}unsubscribe")()
             assert await subscriber.get_message(timeout=0.05) is None
 
-    names = [b"overlap:%d" % number for number in range(30)]
+    names = [b"%s:%d" % (channel, number) for number in range(30)]
     shells.run(loop, scenario, address)
 
 
 @LOOPS
-def test_tasks_subscribe_and_unsubscribe_while_another_reads(loop: str, address: tuple[str, int]) -> None:
+def test_tasks_subscribe_and_unsubscribe_while_another_reads(
+    loop: str, address: tuple[str, int], channel: bytes
+) -> None:
     async def scenario(client: Any) -> None:
         async def handle_requests(name: bytes) -> None:
             for _ in range(3):
@@ -86,7 +88,7 @@ def test_tasks_subscribe_and_unsubscribe_while_another_reads(loop: str, address:
             async with client.pubsub() as subscriber, anyio.create_task_group() as group:
                 group.start_soon(read)
                 for number in range(10):
-                    group.start_soon(handle_requests, b"request:%d" % number)
+                    group.start_soon(handle_requests, b"%s:%d" % (channel, number))
         assert kinds == {"subscribe": 30, "message": 30, "unsubscribe": 30}
 
     shells.run(loop, scenario, address)
