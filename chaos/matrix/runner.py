@@ -147,7 +147,11 @@ def _act_and_recover(event: Event, stage: Stage) -> Circumstances:
         # A full cache is slow to compare, and `memory-restart-primary` covers its switchover.
         if not event.profile.is_full_cache:
             _compare_replicas(stage)
-    return Circumstances(is_planned=event.is_planned, closes_ports=event.closes_ports)
+    return Circumstances(
+        is_planned=event.is_planned,
+        closes_ports=event.closes_ports,
+        interrupts_host_links=event.restarts_bus and len(deployment.directories) > 1,
+    )
 
 
 def _compare_replicas(stage: Stage) -> None:

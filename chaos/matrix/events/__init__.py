@@ -60,7 +60,8 @@ def _suspend(*kinds: str) -> Event:
 
 
 def _terminate(kind: str) -> Event:
-    return Event(partial(processes.terminate, kinds=[kind]), is_planned=True, needs_hosts=kind == "relay")
+    act = partial(processes.terminate, kinds=[kind])
+    return Event(act, is_planned=True, restarts_bus=kind == "bus", needs_hosts=kind == "relay")
 
 
 def _while_suspended(kind: str, event: Event) -> Event:
@@ -170,8 +171,8 @@ def _with_defaults(base: Profile, hosts: int) -> dict[str, Event]:
 _RESTART_PRIMARY = Event(partial(processes.restart_nodes, node_ids=primary_ids), is_planned=True)
 # A proxy restart closes TLS connections. The `plaintext-*` events check that it keeps all other connections.
 _RESTART_PROXY = Event(processes.restart_proxy, is_planned=True, closes_ports=True)
-_RESTART_ROLLING = Event(processes.rolling_restart, is_planned=True, closes_ports=True)
-_CHANGE_PORTS = Event(processes.change_ports, is_planned=True, closes_ports=True)
+_RESTART_ROLLING = Event(processes.rolling_restart, is_planned=True, closes_ports=True, restarts_bus=True)
+_CHANGE_PORTS = Event(processes.change_ports, is_planned=True, closes_ports=True, restarts_bus=True)
 _MIGRATION = Event(data.migrate, is_planned=True, ports=SHARDED_PORTS)
 _LOSE_WRITES = Event(network.lose_writes, needs_hosts=True)
 _FOLLOWING = {

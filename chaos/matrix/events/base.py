@@ -42,6 +42,7 @@ class Event:
         act: Causes the event, and returns when its cause is removed. The runner waits for the recovery.
         is_planned: Whether the event must deliver the reply of every command that has run.
         closes_ports: Whether the event, although planned, disconnects the clients of some ports.
+        restarts_bus: Whether the event, although planned, restarts a bus while its nodes keep running.
         reboots: Whether a host gets a new `/tmp`, in which the runner cannot reach its sockets and backups.
         ports: The ports whose data the event affects.
         workloads: The only workloads to run, if the event affects no others or may lose their writes.
@@ -51,6 +52,7 @@ class Event:
     act: Callable[[Stage], None]
     is_planned: bool = attrs.field(default=False, kw_only=True)
     closes_ports: bool = attrs.field(default=False, kw_only=True)
+    restarts_bus: bool = attrs.field(default=False, kw_only=True)
     reboots: bool = attrs.field(default=False, kw_only=True)
     ports: frozenset[Port] = attrs.field(default=ALL_PORTS, kw_only=True)
     workloads: frozenset[str] | None = attrs.field(default=None, kw_only=True)

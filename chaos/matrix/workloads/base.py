@@ -29,6 +29,8 @@ class Circumstances:
 
     is_planned: bool
     closes_ports: bool = False
+    interrupts_host_links: bool = False
+    """Whether a bus has stopped that forwards the sharded data's pub/sub messages between hosts."""
 
 
 @attrs.frozen(kw_only=True)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 
 from pycluster.chaos.matrix.invariants import AtMostOnce, JobQueue, ViolationError
-from pycluster.chaos.matrix.ports import CLUSTER_PORTS, Port
+from pycluster.chaos.matrix.ports import CLUSTER_PORTS, SHARDED_PORTS, Port
 from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
 from pycluster.client import ClusterError, ConnectionLostError
 from pycluster.client.errors import maybe_executed
@@ -105,7 +105,10 @@ class Subscriptions(Workload):
     def verify(self, circumstances: Circumstances) -> None:
         self._receive(self._channel.confirmed, self._client.options.timeout_s)
         self._channel.check_no_silent_loss()
-        if self.port in LOSSLESS_PORTS and circumstances.is_planned and not circumstances.closes_ports:
+        may_disconnect = circumstances.closes_ports or (
+            circumstances.interrupts_host_links and self.port in SHARDED_PORTS
+        )
+        if self.port in LOSSLESS_PORTS and circumstances.is_planned and not may_disconnect:
             self._channel.check_complete()
         # At node ports, PUBLISH counts only the subscribers of one node.
         if self.port not in CLUSTER_PORTS:
