@@ -90,6 +90,10 @@ fn route(
         }
         // Tools use this command to check that every primary holds a lease.
         "sentinel|ckquorum" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::AllSucceeded),
+        // Tools use this command to find the replicas that they may log in to.
+        "sentinel|replicas" if !backend.options.is_sharded => {
+            push_to(client, &[Route::Home], spec, args, Merge::AllSucceeded)
+        }
         "pubsub|shardnumsub" => push_to(client, &backend.routes.all_shards(), spec, args, Merge::SumPairs),
         "randomkey" => push_for_keyspace(client, backend, spec, args, Merge::Random),
         "keys" => push_for_keyspace(client, backend, spec, args, Merge::Concatenate),
