@@ -2,14 +2,14 @@
 
 import logging
 
-from pycluster.cluster.shard_kind import (
+from pycluster.node._engine import Engine, EngineError
+from pycluster.node.settings.layers import STORE_SETTINGS
+from pycluster.runtime.shard_kind import (
     KIND_SETTINGS,
     PERSISTENCE_DEFAULT_SETTING,
     PersistenceDefault,
     is_cache,
 )
-from pycluster.node._engine import Engine, EngineError
-from pycluster.node.settings.layers import STORE_SETTINGS
 
 log = logging.getLogger(__name__)
 

@@ -14,12 +14,12 @@ import trio
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.map.cluster_map import Incarnation
 from pycluster.cluster.messages.incarnations import CleanShutdown, FinalPosition
-from pycluster.cluster.shard_kind import PersistenceDefault
 from pycluster.node._engine import Engine
 from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
 from pycluster.node.member.bus_link import BUS_DISCONNECTED_ERROR
 from pycluster.node.persistence_default import persistence_default
 from pycluster.runtime.lifecycle.shutdown_marker import is_cluster_shutdown
+from pycluster.runtime.shard_kind import PersistenceDefault
 from pycluster.shared_state.final_positions import save_final_position
 
 log = logging.getLogger(__name__)

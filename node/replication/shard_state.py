@@ -20,7 +20,6 @@ from pycluster.cluster.messages.incarnations import (
     ReplicationState,
     SetProposal,
 )
-from pycluster.cluster.shard_kind import PersistenceDefault
 from pycluster.cluster.view import NodeRecord, ShardId
 from pycluster.node._engine import Engine
 from pycluster.node.persistence_default import is_cache_node, persistence_default
@@ -33,6 +32,7 @@ from pycluster.node.replication.remote_set import RemoteSet, configured_mode
 from pycluster.node.replication.shard_persistence import ShardSaver, has_persistence
 from pycluster.node.replication.slot_export import SlotExport
 from pycluster.runtime import clock
+from pycluster.runtime.shard_kind import PersistenceDefault
 
 log = logging.getLogger(__name__)
 

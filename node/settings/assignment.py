@@ -6,8 +6,8 @@ own port lasts until that setting is assigned again. Each user is a setting name
 
 from collections.abc import Collection, Mapping
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
 from pycluster.node.settings.layers import member_settings
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, unquote_name, user_name
 
 

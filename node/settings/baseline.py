@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS, PersistenceDefault
 from pycluster.node._engine import Engine
 from pycluster.node.setting_facts import facts_by_name
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS, PersistenceDefault
 from pycluster.runtime.user_lines import USERS, lines_of_file
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
-from pycluster.cluster.shard_kind import (
+from pycluster.runtime.shard_kind import (
     PERSISTENCE_DEFAULT_SETTING,
     PERSISTENCE_SETTINGS,
     PersistenceDefault,

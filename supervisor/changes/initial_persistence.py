@@ -10,10 +10,10 @@ from typing import ClassVar
 
 import attrs
 
-from pycluster.cluster.shard_kind import PERSISTENCE_SETTINGS
 from pycluster.node.settings.layers import Source
 from pycluster.runtime import clock
 from pycluster.runtime.parsing.info import parse_info_fields
+from pycluster.runtime.shard_kind import PERSISTENCE_SETTINGS
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory

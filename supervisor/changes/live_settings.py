@@ -15,11 +15,11 @@ from typing import Any
 import attrs
 import hiredis
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
 from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USER_SETTING_PREFIX,

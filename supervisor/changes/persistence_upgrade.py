@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.cluster.shard_kind import is_cache
 from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
+from pycluster.runtime.shard_kind import is_cache
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.persistence_defaults import (
     SHARD_DEFAULTS_MARK,

@@ -13,8 +13,8 @@ Port 0 stands for the shards with slots.
 
 from collections.abc import Collection, Iterable
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
 from pycluster.node.settings.layers import Resolved, Source
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
 from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK
 from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 

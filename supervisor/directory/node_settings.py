@@ -5,9 +5,9 @@ from collections.abc import Mapping
 
 import attrs
 
-from pycluster.cluster.shard_kind import is_cache
 from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING, Consistency
 from pycluster.node.settings.layers import Resolved, Source, resolve_node
+from pycluster.runtime.shard_kind import is_cache
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.facts import CACHE_POLICY, is_redis_shard, received_facts
 from pycluster.supervisor.configuration.memory import (

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Mapping
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
 from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING, Consistency
 from pycluster.node.proxy.spec import effective_timeout_ms
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
 from pycluster.supervisor.configuration.ports import Port

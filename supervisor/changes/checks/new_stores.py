@@ -1,6 +1,6 @@
 """Checks that a cache has the disk space for an AOF before a change makes it a store."""
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
 from pycluster.supervisor.directory.layout import ClusterDirectory

@@ -6,9 +6,9 @@ An option is named by its flag without dashes, by `port N`, or by `port N OPTION
 import shlex
 from collections.abc import Collection
 
-from pycluster.cluster.shard_kind import is_cache
 from pycluster.node.proxy.spec import TIMEOUT_MS_DEFAULT
 from pycluster.runtime.setting_scopes import PASSWORD_SETTINGS
+from pycluster.runtime.shard_kind import is_cache
 from pycluster.runtime.user_lines import USERS
 from pycluster.supervisor.changes.checks.databases import CLUSTER_DATABASES, DATABASES_DEFAULT
 from pycluster.supervisor.changes.observation import Observation

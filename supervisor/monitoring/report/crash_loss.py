@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
 from pycluster.supervisor.monitoring.report.limits import describe_ports
 from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.wording import join_with_and

@@ -1,6 +1,6 @@
 """Finds the stores that would lose data if they stopped now."""
 
-from pycluster.cluster.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.monitoring.node_info import NodeInfo

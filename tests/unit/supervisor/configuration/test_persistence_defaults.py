@@ -4,9 +4,9 @@ import attrs
 import pytest
 from unit.supervisor.port_options import port_options
 
-from pycluster.cluster.shard_kind import is_cache
 from pycluster.node.settings.assignment import Assignment
 from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
+from pycluster.runtime.shard_kind import is_cache
 from pycluster.supervisor.changes.persistence_upgrade import with_aofs_that_fit, with_shard_defaults
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.persistence_defaults import inherited_marks
