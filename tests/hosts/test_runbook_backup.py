@@ -36,6 +36,8 @@ def _wait_for_backup(host: Host) -> Path:
 @pytest.mark.extended
 def test_backup_replaces_changed_keys(runbook: Runbook) -> None:
     first, second = runbook.create(2)
+    # A restore saves only the nodes with persistence, which a cache lacks by default.
+    runbook.run(first, "pycluster config set save '3600 1'")
     backup, restore, raise_limit = guide_commands("backup.md")
     runbook.run(second, backup)
     runbook.run(second, "cd monday && sha256sum --check SHA256SUMS")
