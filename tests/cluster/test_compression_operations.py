@@ -325,8 +325,10 @@ def test_allowance_is_reported_and_a_lower_limit_announces_its_evictions(
         with redis.Redis(port=port) as client:
             assert client.dbsize() == KEYS
     else:
-        output = command_line.shell(set_limit.replace("SIZE", "4095kb"))
+        lower_limit = set_limit.replace("SIZE", "4095kb")
+        output = command_line.shell(lower_limit, status=2)
         assert re.search(r"up to [23]\.[0-9] MiB .* will be evicted", output), output
+        command_line.shell(f"{lower_limit} --yes")
     wait_until_resolved(command_line, "may exceed maxmemory")
 
 

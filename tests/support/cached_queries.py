@@ -19,12 +19,18 @@ class CachedQuery:
     """`SELECT * FROM table WHERE column = value`, cached with the matching dependency."""
 
     def __init__(
-        self, database: FollowedDatabase, table: str = "orders", *, max_lag: float = MAX_LAG_S, **equal: Any
+        self,
+        database: FollowedDatabase,
+        table: str = "orders",
+        *,
+        max_lag: float = MAX_LAG_S,
+        key_prefix: str = "",
+        **equal: Any,
     ) -> None:
         self.database, self.loads, self._values = database, 0, tuple(equal.values())
         self._cache = Cache(database.client, prefix=f"{database.name}:")
         self.db = Database(self._cache, database.name, max_lag=max_lag)
-        self._key, self._depends = f"{table}:{equal}", [self.db.rows(table, **equal)]
+        self._key, self._depends = f"{key_prefix}{table}:{equal}", [self.db.rows(table, **equal)]
         conditions = "".join(f" AND {_quote(column)} IS NOT DISTINCT FROM %s" for column in equal)
         name = ".".join(map(_quote, table.split(".")))
         self.sql = f"SELECT left(t::text, 100) FROM {name} t WHERE true{conditions} ORDER BY 1 LIMIT 100"
