@@ -70,7 +70,8 @@ def test_partially_sent_batch_is_reported_as_maybe_executed(
         server.script = stop_reading
         async with await client.dedicated() as connection:
             with pytest.raises(DeadlineExceededError) as caught:
-                await connection.execute_many(commands, timeout_s=0.2)
+                # The timeout includes the encoding of the large value.
+                await connection.execute_many(commands, timeout_s=3)
             assert caught.value.maybe_executed
             done.set()
 
