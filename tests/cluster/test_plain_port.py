@@ -157,6 +157,12 @@ def test_plain_port_can_be_added_to_and_removed_from_a_running_cluster(
 
 @pytest.mark.extended
 def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: CommandLine) -> None:
+    def assert_refused(reason: str) -> None:
+        refused = command_line.run("up", "--detach", "--databases", "16")
+        assert (refused.returncode, refused.stderr.count("\n")) == (2, 1), refused.stderr
+        assert "--databases 16 is too low: " in refused.stderr
+        assert f"{reason} database 3000; use at least --databases 3001" in refused.stderr
+
     port, plain_port = find_free_port_range(4), free_port()
     port_args = ("--port", str(port), "--plain-port", str(plain_port))
     command_line.succeed(
@@ -164,15 +170,22 @@ def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: Co
     )
     with redis.Redis(port=plain_port, db=3_000) as client:
         client.set("kept", 1)
-        for state in ("up", "down"):
-            refused = command_line.run("up", "--detach", "--databases", "16")
-            assert (refused.returncode, refused.stderr.count("\n")) == (2, 1), state
-            assert "--databases 16 is too low: " in refused.stderr
-            assert refused.stderr.endswith("has keys in database 3000; use at least --databases 3001\n")
-            command_line.run("down")
+        assert_refused("has keys in")
+        command_line.succeed("down")
+        assert_refused("has writes to")
         assert command_line.config.settings["databases"] == "4096"
         command_line.succeed("up", "--detach", "--databases", "3001")
-        assert client.get("kept") == b"1"
+        assert client.getdel("kept") == b"1"
+        assert_refused("has writes to")
+        # A rewritten AOF begins by selecting the database of the last write.
+        client.select(0)
+        client.set("other", 1)
+        client.bgrewriteaof()
+        wait_until(
+            lambda: client.info()["aof_rewrites"] and not client.info()["aof_rewrite_in_progress"],
+            "the rewrite",
+        )
+    command_line.succeed("up", "--detach", "--databases", "16")
 
 
 def test_plain_port_in_use_is_reported_and_nothing_is_created(command_line: CommandLine) -> None:

@@ -1,6 +1,9 @@
 """Checks that `databases` or `cluster-databases` can be lowered: the removed databases must be empty."""
 
+import mmap
+import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
@@ -15,13 +18,15 @@ lazy from pycluster.supervisor.monitoring.collector import probe_nodes
 # The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
 CLUSTER_DATABASES = "cluster-databases"
+_AOF_SELECT = re.compile(rb"\*2\r\n\$6\r\nSELECT\r\n\$\d\r\n(\d{1,9})\r\n")
 
 
 def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
     """Check that no node has keys in a database that `after` removes.
 
     Such a node could neither load its data nor replicate from a primary that has such keys. For stopped
-    nodes, the RDB files are scanned, with no time limit.
+    nodes, the RDB files are scanned, with no time limit. So is every node's AOF, because a node cannot replay
+    a write to a removed database, even if the key has been deleted since.
 
     Raises:
         InputError: a node has such keys, or cannot be checked.
@@ -54,6 +59,22 @@ def _check_nodes(
                 with translate_file_errors(f"cannot read {dump}"):
                     stored = check_rdb(dump)["databases"]
                 _check_keys_in_range(plan, count, {number: keys for number, (keys, _) in stored.items()})
+        for log in directory.node_directory(plan).rglob("*.aof"):
+            if not is_moved_aside(log.parent) and (highest := _highest_selected_database(log)) >= count:
+                raise InputError(
+                    f"{_option(plan)} {count} is too low: the AOF of node {plan.name} has writes to database "
+                    f"{highest}; use at least {_option(plan)} {highest + 1}, or empty that database, write "
+                    "to database 0, and then run BGREWRITEAOF on the node"
+                )
+
+
+def _highest_selected_database(log: Path) -> int:
+    # A running node deletes the file at the end of a rewrite.
+    with translate_file_errors(f"cannot read {log}"), suppress(FileNotFoundError), log.open("rb") as file:
+        if file.read(1):  # an empty file cannot be mapped
+            with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as commands:
+                return max((int(found[1]) for found in _AOF_SELECT.finditer(commands)), default=0)
+    return 0
 
 
 def databases_count(settings: Mapping[str, str]) -> int:
