@@ -27,8 +27,8 @@ FILE_GROWTH_MAX = 2_048
 """Version numbers get longer."""
 MEMORY_GROWTH_MAX = 6 << 20
 """Garbage and the allocator's free lists make a process fluctuate by about 4 MiB."""
-ROTATED_SUFFIXES = {".log", ".jsonl"}
-"""Logs and histories rotate at sizes that a year does not reach. Their own tests cover that."""
+ROTATED_SUFFIXES = {".log", ".jsonl", ".aof"}
+"""Logs and histories rotate, and an AOF is rewritten, at sizes that a year does not reach."""
 
 
 @pytest.mark.extended("test_hosts_have_exactly_the_users_of_the_model")

@@ -145,7 +145,7 @@ DATA_MUTANTS = (
         name="failover does not wait for a cleanly shut down primary",
         patches=((NodeHealth, "handle_clean_shutdown", lambda *_args: None),),
         caught_by=primary_restarts_without_in_sync_replica,
-        seed=84,
+        seed=20,
     ),
     Mutant(
         name="host does not resend its report to a restarted coordinator",
