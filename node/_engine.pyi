@@ -137,6 +137,8 @@ class AofFileReport(TypedDict):
     good_bytes: int
     """The offset after the last complete command, or at the start of an unterminated transaction."""
     commands: int
+    highest_database: int
+    """The highest database number that must exist for the file to load."""
     seconds: tuple[int, int] | None
     """The first and last timestamps recorded in the file, in Unix seconds."""
     place: ReplicationPosition | None

@@ -163,6 +163,12 @@ def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: Co
         assert "--databases 16 is too low: " in refused.stderr
         assert f"{reason} database 3000; use at least --databases 3001" in refused.stderr
 
+    def rewrite_aof(client: redis.Redis) -> None:
+        rewrites = client.info()["aof_rewrites"]
+        client.bgrewriteaof()
+        wait_until(lambda: client.info()["aof_rewrites"] > rewrites, "the rewrite to start")
+        wait_until(lambda: not client.info()["aof_rewrite_in_progress"], "the rewrite to end")
+
     port, plain_port = find_free_port_range(4), free_port()
     port_args = ("--port", str(port), "--plain-port", str(plain_port))
     command_line.succeed(
@@ -180,11 +186,13 @@ def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: Co
         # A rewritten AOF begins by selecting the database of the last write.
         client.select(0)
         client.set("other", 1)
-        client.bgrewriteaof()
-        wait_until(
-            lambda: client.info()["aof_rewrites"] and not client.info()["aof_rewrite_in_progress"],
-            "the rewrite",
-        )
+        rewrite_aof(client)
+        # MOVE names a database without selecting it.
+        assert client.move("other", 3_000)
+        assert client.flushall()
+        assert_refused("has writes to")
+        client.set("other", 1)
+        rewrite_aof(client)
     command_line.succeed("up", "--detach", "--databases", "16")
 
 

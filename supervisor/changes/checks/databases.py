@@ -1,9 +1,6 @@
 """Checks that `databases` or `cluster-databases` can be lowered: the removed databases must be empty."""
 
-import mmap
-import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
@@ -11,14 +8,13 @@ from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, translate_file_errors
 from pycluster.supervisor.hints import format_command
-lazy from pycluster.node._engine import check_rdb
+lazy from pycluster.node._engine import check_aof, check_rdb
 lazy from pycluster.node.obsolete_files import is_moved_aside
 lazy from pycluster.supervisor.monitoring.collector import probe_nodes
 
 # The engine's default, which matches Redis.
 DATABASES_DEFAULT = 16
 CLUSTER_DATABASES = "cluster-databases"
-_AOF_SELECT = re.compile(rb"\*2\r\n\$6\r\nSELECT\r\n\$\d\r\n(\d{1,9})\r\n")
 
 
 def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
@@ -59,8 +55,8 @@ def _check_nodes(
                 with translate_file_errors(f"cannot read {dump}"):
                     stored = check_rdb(dump)["databases"]
                 _check_keys_in_range(plan, count, {number: keys for number, (keys, _) in stored.items()})
-        for log in directory.node_directory(plan).rglob("*.aof"):
-            if not is_moved_aside(log.parent) and (highest := _highest_selected_database(log)) >= count:
+        for manifest in directory.node_directory(plan).rglob("*.manifest"):
+            if not is_moved_aside(manifest.parent) and (highest := _highest_database(manifest)) >= count:
                 raise InputError(
                     f"{_option(plan)} {count} is too low: the AOF of node {plan.name} has writes to database "
                     f"{highest}; use at least {_option(plan)} {highest + 1}, or empty that database, write "
@@ -68,13 +64,12 @@ def _check_nodes(
                 )
 
 
-def _highest_selected_database(log: Path) -> int:
-    # A running node deletes the file at the end of a rewrite.
-    with translate_file_errors(f"cannot read {log}"), suppress(FileNotFoundError), log.open("rb") as file:
-        if file.read(1):  # an empty file cannot be mapped
-            with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as commands:
-                return max((int(found[1]) for found in _AOF_SELECT.finditer(commands)), default=0)
-    return 0
+def _highest_database(manifest: Path) -> int:
+    with translate_file_errors(f"cannot read {manifest}"):
+        try:
+            return max((file["highest_database"] for file in check_aof(manifest, False)), default=0)
+        except ValueError as exc:
+            raise InputError(f"cannot check which databases {manifest} uses: {exc}") from exc
 
 
 def databases_count(settings: Mapping[str, str]) -> int:

@@ -71,6 +71,7 @@ pub(super) fn check_aof(py: Python<'_>, path: PathBuf, fix: bool) -> PyResult<Ve
         fields.set_item("total_bytes", file.length)?;
         fields.set_item("good_bytes", file.valid_bytes)?;
         fields.set_item("commands", file.commands)?;
+        fields.set_item("highest_database", file.highest_database)?;
         fields.set_item("seconds", file.time_range)?;
         fields.set_item("place", file.position.map(position_to_tuple))?;
         fields.set_item("damage", file.corruption.as_ref().map(ToString::to_string))?;

@@ -24,6 +24,8 @@ pub struct FileReport {
     /// unfinished transaction.
     pub valid_bytes: u64,
     pub commands: u64,
+    /// The highest database number that must exist for the file to load.
+    pub highest_database: usize,
     /// The first and last timestamp annotations in the file, in Unix seconds (`aof-timestamp-enabled`).
     pub time_range: Option<(i64, i64)>,
     /// The replication position at `valid_bytes`, if known.
@@ -103,6 +105,7 @@ fn build_file_report(path: &Path, fix: bool, is_exclusive: bool) -> FileReport {
         length: 0,
         valid_bytes: 0,
         commands: 0,
+        highest_database: 0,
         time_range: None,
         position: None,
         corruption: None,
@@ -126,7 +129,7 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
         _ => Corruption::Io(error),
     })?;
     report.length = file.metadata().map_err(Corruption::Io)?.len();
-    let start = rdb_preamble_bytes(path, &mut file)?;
+    let start = check_rdb_preamble(path, &mut file, report)?;
     if start > 0 && start == report.length {
         report.valid_bytes = start;
         report.position = rdb_file_position(path).map_err(Corruption::Io)?;
@@ -141,6 +144,7 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
         scan.read_until(&mut file, error.offset).map_err(Corruption::Io)?.map_err(Corruption::Commands)?;
     }
     (report.valid_bytes, report.commands) = (scan.valid_bytes(), scan.commands);
+    report.highest_database = report.highest_database.max(scan.highest_database);
     report.time_range = scan.reader().time_range();
     report.position = scan.reader().position_tracker().position_at(report.valid_bytes, is_exclusive);
     match result {
@@ -154,8 +158,8 @@ fn validate(path: &Path, report: &mut FileReport, is_exclusive: bool) -> Result<
     }
 }
 
-/// Returns the length of the file's RDB preamble, or 0 if it has none.
-fn rdb_preamble_bytes(path: &Path, file: &mut File) -> Result<u64, Corruption> {
+/// Checks the file's RDB preamble and returns its length, or 0 if it has none.
+fn check_rdb_preamble(path: &Path, file: &mut File, report: &mut FileReport) -> Result<u64, Corruption> {
     let mut magic = [0; 6];
     let count = file.read(&mut magic).map_err(Corruption::Io)?;
     if !has_rdb_magic(&magic[..count]) {
@@ -163,6 +167,7 @@ fn rdb_preamble_bytes(path: &Path, file: &mut File) -> Result<u64, Corruption> {
     }
     let options = Config::default().load_options(i64::MIN);
     let snapshot = File::open(path).and_then(|file| rdb::check(file, options, 0)).map_err(Corruption::Io)?;
+    report.highest_database = snapshot.databases.keys().max().map_or(0, |&number| number as usize);
     match snapshot.error {
         Some(error) if !snapshot.has_trailing_data => Err(Corruption::Rdb(error)),
         _ => Ok(snapshot.valid_bytes),
@@ -178,6 +183,7 @@ mod tests {
     use super::super::checksum::Segment;
     use super::super::reader::CommandReader;
     use super::*;
+    use crate::replication::write_command;
 
     const SET: &str = "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
     const MULTI: &str = "*1\r\n$5\r\nMULTI\r\n";
@@ -224,6 +230,24 @@ mod tests {
                 "{tail}"
             );
             assert_eq!(&contents, if is_truncated { &good } else { &text });
+        }
+    }
+
+    #[test]
+    fn highest_database_covers_every_command_that_names_a_database() {
+        for (command, highest) in [
+            ("select 7", 7),
+            ("MOVE 99 7", 7),
+            ("COPY 98 99 REPLACE db 7", 7),
+            ("COPY 98 99", 0),
+            ("SWAPDB 7 1", 7),
+            ("SWAPDB 1 7", 7),
+            ("SET 98 *2\r\n$6\r\nSELECT\r\n$1\r\n7\r\n", 0),
+        ] {
+            let mut bytes = Vec::new();
+            write_command(&mut bytes, command.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
+            let (report, _) = check_text(&format!("{}{SET}", String::from_utf8(bytes).unwrap()), false);
+            assert_eq!((report.commands, report.highest_database), (2, highest), "{command}");
         }
     }
 

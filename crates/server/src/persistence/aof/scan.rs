@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
+use pycluster_resp::Args;
+
 use super::reader::{CommandReader, ReplayError};
 
 /// The size of each read.
@@ -14,12 +16,14 @@ pub(super) struct Scan {
     /// The file offset of the `MULTI` of the open transaction.
     transaction: Option<u64>,
     pub commands: u64,
+    /// The highest database number that a command names.
+    pub highest_database: usize,
 }
 
 impl Scan {
     /// Creates a scan that starts at file offset `offset`.
     pub(super) fn new(offset: u64) -> Self {
-        Self { reader: CommandReader::new(offset), transaction: None, commands: 0 }
+        Self { reader: CommandReader::new(offset), transaction: None, commands: 0, highest_database: 0 }
     }
 
     /// Reads to the end of the file or to the first malformed command, which is reported in the inner result.
@@ -48,8 +52,8 @@ impl Scan {
     }
 
     fn feed(&mut self, bytes: &[u8]) -> Result<(), ReplayError> {
-        let (transaction, commands) = (&mut self.transaction, &mut self.commands);
-        self.reader.feed(bytes, &mut |offset, args| {
+        let Self { reader, transaction, commands, highest_database } = self;
+        reader.feed(bytes, &mut |offset, args| {
             let name = args.get(0);
             match (name.eq_ignore_ascii_case(b"MULTI"), name.eq_ignore_ascii_case(b"EXEC"), *transaction) {
                 (true, _, Some(_)) => return Err("MULTI within MULTI".to_owned()),
@@ -59,6 +63,7 @@ impl Scan {
                 _ => {}
             }
             *commands += 1;
+            *highest_database = highest_named_database(args).max(*highest_database);
             Ok(())
         })
     }
@@ -78,4 +83,21 @@ impl Scan {
     pub(super) fn reader(&self) -> &CommandReader {
         &self.reader
     }
+}
+
+/// Returns the highest database number among a command's arguments, or 0 if it names no database.
+fn highest_named_database(args: Args<'_>) -> usize {
+    let is = |name: &str| args.get(0).eq_ignore_ascii_case(name.as_bytes());
+    let first = if is("SELECT") || is("SWAPDB") {
+        1
+    } else if is("MOVE") {
+        2
+    } else if is("COPY") {
+        // The only numeric argument after the two keys is the value of the `DB` option.
+        3
+    } else {
+        return 0;
+    };
+    let number = |index| str::from_utf8(args.get(index)).ok()?.parse().ok();
+    (first..args.len()).filter_map(number).max().unwrap_or(0)
 }
