@@ -19,6 +19,7 @@ lazy from click.shell_completion import CompletionItem
 from pycluster.cli.completion import COMPLETION_ENV_VAR
 from pycluster.cli.help_format import summary_of, write_groups
 from pycluster.runtime.reporting.escaping import escape_standard_streams
+from pycluster.runtime.reporting.line_queue import flush_all
 from pycluster.runtime.secret_settings import SecretFileError, redact_command_line
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import program_name
@@ -237,4 +238,5 @@ def _open_missing_streams() -> None:
 
 
 def _print_error(message: str) -> None:
+    flush_all()  # the error must follow the log lines that are still queued
     print("pycluster:", " ".join(message.split()), file=sys.stderr)

@@ -13,7 +13,6 @@ from pycluster.cli.options.settings_command import SettingsCommand
 from pycluster.runtime.bind import PORT_MAX
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.escaping import escape_standard_streams
-from pycluster.runtime.reporting.line_queue import flush_all
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.secret_settings import pop_secrets_from_env
 from pycluster.runtime.setting_scopes import HOST_LINK_SETTINGS, PATH_SETTINGS
@@ -161,8 +160,6 @@ def node(
         raise InputError(str(exc)) from exc
     except EngineError as exc:
         raise SupervisorError(str(exc)) from exc
-    finally:
-        flush_all()  # an error message must follow the log lines that are still queued
     if not has_saved:
         sys.exit(STATUS_UNSAVED)
 
