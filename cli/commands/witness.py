@@ -1,7 +1,12 @@
 """`pycluster witness`: runs a voting host without nodes."""
 
+import json
+import os
 import signal
+import socket
+import sys
 from pathlib import Path
+from typing import NoReturn
 
 import attrs
 import click
@@ -9,7 +14,6 @@ import click
 from pycluster.cli.options.common import YES_NO, host_options, settings_from_options, tls_options
 from pycluster.runtime.bind import PORT_MAX, main_host
 from pycluster.runtime.files import set_private_umask
-from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries
 from pycluster.runtime.reporting import logs
 from pycluster.runtime.reporting.output import ignore_hangup
 from pycluster.runtime.zones import ZONE_SETTING, zone_of
@@ -25,11 +29,10 @@ from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
-from pycluster.supervisor.directory.volatile_state import discard_volatile_state, release_lease_page
+from pycluster.supervisor.directory.volatile_state import discard_volatile_state
 from pycluster.supervisor.errors import InputError
 from pycluster.supervisor.hints import BIND_DEFAULT
-from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
-lazy from pycluster.bus.process import run
+from pycluster.supervisor.runner.rolling_restart.reexec import PYTHONPATH_ENV_VAR, ReexecCommand
 lazy from pycluster.bus.spec import BusSpec, spec_fields_from_settings, tls_settings_of
 lazy from pycluster.supervisor.changes.checks.file_system import check_file_system
 lazy from pycluster.supervisor.directory.formats import pid_record
@@ -143,8 +146,16 @@ def witness(
         certificate_names=config.certificate_names,
         **spec_fields_from_settings(config.settings),  # type: ignore[arg-type]
     )
-    load_optional_libraries(has_tls=bool(spec.certificate_names), has_peers=True)
-    if (successor := run(spec)) is not None:
-        ReexecCommand(words=successor.words, search_path=successor.search_path).execute()
-    lock.release()
-    release_lease_page(directory)
+    _execute_witness(spec, lock)
+
+
+def _execute_witness(spec: BusSpec, lock: FileLock) -> NoReturn:
+    """Exec `supervisor.witness`. The spec has the cluster secret, so it is not passed as an argument."""
+    reader, writer = socket.socketpair()
+    with writer:
+        writer.sendall(json.dumps(attrs.asdict(spec) | {"directory": str(spec.directory)}).encode())
+    descriptors = (reader.fileno(), lock.descriptor)
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, True)
+    words = (sys.executable, "-P", "-m", "pycluster.supervisor.witness", *map(str, descriptors))
+    ReexecCommand(words=words, search_path=os.environ.get(PYTHONPATH_ENV_VAR, "")).execute()

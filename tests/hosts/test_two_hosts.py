@@ -1,6 +1,7 @@
 """Two hosts with a single voter: the errors when the voter is lost, and how the other host recovers."""
 
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -8,7 +9,7 @@ from contextlib import contextmanager
 import psutil
 import pytest
 import redis
-from hosts.machines import BUS_PORT, Host, wait_for_replicas, wait_for_voters
+from hosts.machines import BUS_PORT, Host, running_witness, wait_for_replicas, wait_for_voters
 from support.command_line import pycluster
 from support.waiting import wait_until
 
@@ -108,6 +109,30 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
             "the lost host to learn of its removal",
         )
         assert psutil.Process(witness.pid).memory_info().rss < WITNESS_MIB_MAX * 2**20
+
+
+@pytest.mark.extended
+@pytest.mark.without("tls", reason="a witness with TLS loads the cryptographic libraries at its start")
+def test_host_joins_through_a_witness(hosts: tuple[Host, ...]) -> None:
+    first, second, third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379")
+    first.connect(6379, is_admin=True).set("key", "value")
+    with running_witness(third, first) as witness:
+        wait_until(lambda: _is_listening(third), "the witness to start")
+        address, secret = f"{third.machine.address}:{BUS_PORT}", str(first.cli.path / "secret")
+        second.up("--join", address, "--secret-file", secret)
+        wait_for_voters(first, 3)
+        assert second.cli.config.secret == first.cli.config.secret
+        assert second.cli.config.ports == first.cli.config.ports
+        assert second.connect(6379, is_admin=True).get("key") == "value"
+        # A late import could mix two releases of the library.
+        libraries = [each.path for each in psutil.Process(witness.pid).memory_maps()]
+        assert not any("cryptography" in path for path in libraries)
+
+
+def _is_listening(host: Host) -> bool:
+    with host.machine.in_namespace(), socket.socket() as probe:
+        return probe.connect_ex((host.machine.address, BUS_PORT)) == 0
 
 
 def _first_start_args(host: Host, other: Host) -> tuple[str, ...]:

@@ -16,7 +16,8 @@ LIBRARIES = "load_optional_libraries(has_tls=True, has_peers=True)"
 STARTUP_CODE = {
     "supervisor": f"import pycluster.cli.commands.up; resolve_lazy_imports(); {LIBRARIES}",
     "fork server and children": f"from pycluster.supervisor import nursery; nursery.preload(); {LIBRARIES}",
-    "witness": f"import pycluster.bus.process; {LIBRARIES}",
+    # A witness without TLS leaves the libraries unused; `tests/hosts/test_two_hosts.py` checks that.
+    "witness": f"from pycluster.supervisor import witness; witness.preload(); {LIBRARIES}",
     "metrics": f"import pycluster.supervisor.metrics.process; resolve_lazy_imports(); {LIBRARIES}",
     "standalone node": "from pycluster.node.standalone import main, server; "
     "import pycluster.node.process.host_loop",

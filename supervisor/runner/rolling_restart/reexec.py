@@ -65,7 +65,6 @@ class ReexecCommand:
         if self.search_path:
             environment[PYTHONPATH_ENV_VAR] = self.search_path
         flush_all()
-        flush_all()
         sys.stdout.flush()
         sys.stderr.flush()
         # PID 1 would lose a SIGTERM until the replacement has a handler.
