@@ -9,13 +9,12 @@ import trio
 
 from pycluster.bus.peers.addresses import AddressBook
 from pycluster.bus.peers.discovery import AddressReply, AddressRequest, Discovery
-from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerError, PeerIdentity, seal_in_process
+from pycluster.bus.peers.handshake import VERSION_CHARS_MAX, PeerError, PeerIdentity
 from pycluster.bus.peers.inbox import Inbox, drop_superseded
 from pycluster.bus.peers.links import Address, PeerLinks
 from pycluster.bus.peers.listener import PeerListener
 from pycluster.bus.peers.password_auth import PasswordAuthenticator
 from pycluster.bus.peers.probation import JOIN_REFUSAL, Probation
-from pycluster.bus.peers.sealing import seal_in_child
 from pycluster.bus.peers.stream import PeerStream, call
 from pycluster.bus.peers.tls import HostTls
 from pycluster.bus.pubsub.hosts import PubSubBridge, SubscriptionsRequest
@@ -101,8 +100,7 @@ class Peers:
             probation.handle_claim,
         )
         self._pubsub = PubSubBridge(hub, runner, spec.directory, self.connect, clock.new_rng())
-        seal = seal_in_process if spec.has_supervisor else seal_in_child
-        self._handler = JoinHandler(runner, spec.directory, spec.bus_port, seal)
+        self._handler = JoinHandler(runner, spec.directory, spec.bus_port, has_supervisor=spec.has_supervisor)
         self._inbox = Inbox(runner.handle_messages)
         self._limited_log = LimitedLog(log)
         runner.send = self._links.send

@@ -11,7 +11,6 @@ the password (:mod:`pycluster.bus.peers.password_exchange`). The messages call s
 
 import hmac
 import os
-from collections.abc import Callable
 from hashlib import sha256
 from typing import Any, Protocol, cast
 
@@ -44,14 +43,6 @@ ENCRYPTION_NONCE_BYTES = 12
 VERSION_CHARS_MAX = 40
 
 ONLY_TLS = "TLS is required: the connecting host needs --tls-cert-file and --tls-cluster yes"
-
-type Seal = Callable[[bytes, bytes, bytes], bytes]
-"""Takes a key, a nonce and data, and encrypts the data with ChaCha20-Poly1305."""
-
-
-def seal_in_process(key: bytes, nonce: bytes, data: bytes) -> bytes:
-    """The `Seal` of a process that has loaded the cryptographic libraries."""
-    return ChaCha20Poly1305(key).encrypt(nonce, data, None)
 
 
 class PeerError(Exception):
@@ -287,10 +278,10 @@ class _Handshake:
             raise PeerError("invalid frame MAC: the frame is forged or out of sequence")
         return decode_body(body)
 
-    def encrypt(self, text: str, seal: Seal = seal_in_process) -> bytes:
+    def encrypt(self, text: str) -> bytes:
         """Encrypt `text` for the peer."""
         nonce = os.urandom(ENCRYPTION_NONCE_BYTES)
-        return nonce + seal(self._encryption_key, nonce, text.encode())
+        return nonce + ChaCha20Poly1305(self._encryption_key).encrypt(nonce, text.encode(), None)
 
     def decrypt(self, ciphertext: bytes) -> str:
         """Decrypt text encrypted by the peer. Raises `PeerError` on failure."""

@@ -8,7 +8,7 @@ from typing import Any
 import attrs
 import trio
 
-from pycluster.bus.peers.handshake import PeerIdentity, Seal
+from pycluster.bus.peers.handshake import PeerIdentity
 from pycluster.bus.peers.stream import PeerStream
 from pycluster.bus.runner.runner import COMMIT_TIMEOUT_S, HostRunner
 from pycluster.cluster.consensus.persistent_state import add_member_changes
@@ -17,6 +17,7 @@ from pycluster.cluster.map.cluster_map import ClusterMap, HostRecord
 from pycluster.cluster.map.host_changes import ChangeHostAddress
 from pycluster.cluster.map.slot_changes import AssignSlots
 from pycluster.cluster.messages.join import (
+    ClusterInfoRedirect,
     ClusterInfoReply,
     ClusterInfoRequest,
     ClusterSecrets,
@@ -41,19 +42,23 @@ class JoinHandler:
         runner: Drives the host's state machine.
         directory: The local cluster directory.
         bus_port: The port on which other hosts reach this one.
-        seal: Encrypts the cluster's secrets.
+        has_supervisor: False for a witness.
     """
 
-    def __init__(self, runner: HostRunner, directory: Path, bus_port: int, seal: Seal) -> None:
+    def __init__(self, runner: HostRunner, directory: Path, bus_port: int, *, has_supervisor: bool) -> None:
         self._runner = runner
-        self._seal = seal
+        self._has_supervisor = has_supervisor
         self._bus_port = bus_port
         self._directory = directory
 
-    async def handle(self, stream: PeerStream, request: HostRequest) -> ClusterInfoReply | JoinReply:
+    async def handle(
+        self, stream: PeerStream, request: HostRequest
+    ) -> ClusterInfoReply | ClusterInfoRedirect | JoinReply:
         """Return the reply to a request. If it changes the cluster map, wait until the change is
         committed.
         """
+        if isinstance(request, ClusterInfoRequest) and not self._has_supervisor:
+            return ClusterInfoRedirect(cluster_map=self._runner.host.cluster_map)
         config = json.loads(await trio.Path(self._directory / CONFIG_FILE_NAME).read_text())
         names = ("secret", "bus_secret", "settings")
         credentials = ClusterSecrets(**{name: config[name] for name in names})
@@ -65,7 +70,7 @@ class JoinHandler:
             if handle.cluster_map is None or not stream.uses_password:
                 return handle
             secrets_only = attrs.evolve(credentials, settings={})
-            return attrs.evolve(handle, encrypted_secrets=await self._encrypt(stream, secrets_only))
+            return attrs.evolve(handle, encrypted_secrets=await _encrypt(stream, secrets_only))
         host = self._runner.host
         return ClusterInfoReply(
             cluster_map=host.cluster_map,
@@ -73,7 +78,7 @@ class JoinHandler:
             replicas=config["replicas"],
             settings={},
             secret="",
-            encrypted_secrets=b"" if stream.uses_password else await self._encrypt(stream, credentials),
+            encrypted_secrets=b"" if stream.uses_password else await _encrypt(stream, credentials),
             cache=config.get("cache", ""),
             port_settings=config.get("port_settings", {}),
             memcached_ports=tuple(config.get("memcached_ports", ())),
@@ -94,9 +99,6 @@ class JoinHandler:
             proxy_workers=config.get("proxy_workers", 0),
             defaulted=tuple(config.get("defaulted", ())),
         )
-
-    async def _encrypt(self, stream: PeerStream, credentials: ClusterSecrets) -> bytes:
-        return await trio.to_thread.run_sync(stream.encrypt, credentials.to_json(), self._seal)
 
     def _own_address_change(self, cluster_map: ClusterMap, request: JoinRequest) -> Iterator[Change]:
         """Yield the change that records this host's address, if the cluster map has none yet."""
@@ -141,3 +143,7 @@ class JoinHandler:
 
 def _timeouts_by_port(proxy_ports: Iterable[Mapping[str, Any]], purpose: str) -> dict[str, int]:
     return {str(each["port"]): each["timeout_ms"] for each in proxy_ports if each.get("purpose") == purpose}
+
+
+async def _encrypt(stream: PeerStream, credentials: ClusterSecrets) -> bytes:
+    return await trio.to_thread.run_sync(stream.encrypt, credentials.to_json())

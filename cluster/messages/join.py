@@ -73,6 +73,19 @@ class ClusterInfoReply:
     batch_ports: tuple[int, ...] = attrs.field(default=(), metadata={LATER: True})
 
 
+@message_class
+@attrs.frozen(kw_only=True)
+class ClusterInfoRedirect:
+    """A witness's reply to `ClusterInfoRequest`. The sender must query a host with nodes instead.
+
+    A witness has no supervisor, so its configuration lacks the memory budget and all later changes.
+    """
+
+    wire_name = "ClusterInfoRedirect"
+
+    cluster_map: ClusterMap
+
+
 @attrs.frozen(kw_only=True)
 class ClusterSecrets:
     """Secrets that are only sent encrypted.

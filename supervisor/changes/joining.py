@@ -44,6 +44,7 @@ lazy from pycluster.cluster.consensus.persistent_state import initial_state
 lazy from pycluster.cluster.controller.replica_placement import primaries_to_replicate, replicable_shard_count
 lazy from pycluster.cluster.messages.failures import Failure, classify_failure
 lazy from pycluster.cluster.messages.join import (
+    ClusterInfoRedirect,
     ClusterInfoReply,
     ClusterInfoRequest,
     ClusterSecrets,
@@ -85,6 +86,14 @@ class UnreachableError(InputError):
 
 class UndecidedError(InputError):
     """A request got no reply or was not committed in time, so it may still take effect."""
+
+
+class WitnessError(InputError):
+    """The peer is a witness, which cannot describe the cluster."""
+
+    def __init__(self, peer: JoinTarget, cluster_map: ClusterMap) -> None:
+        super().__init__(f"{peer} is a witness")
+        self.cluster_map = cluster_map
 
 
 @attrs.frozen(kw_only=True)
@@ -350,7 +359,25 @@ def discover_cluster(
 def query_cluster_info(
     peer: JoinTarget, identity: PeerIdentity | None = None
 ) -> tuple[ClusterInfoReply, ClusterSecrets | None, str]:
-    """Fetch a cluster's description with `query_remote_bus`, by default under a new identity."""
+    """Fetch a cluster's description from `peer`, or from a host with nodes if `peer` is a witness."""
+    try:
+        return query_host_info(peer, identity)
+    except WitnessError as redirect:
+        cluster_map, problems = redirect.cluster_map, [str(redirect)]
+    with_nodes = {member.host_id for member in cluster_map.members}
+    for host in sorted(cluster_map.hosts, key=lambda each: each.is_fenced):
+        if host.host_id in with_nodes:
+            try:
+                return query_host_info(attrs.evolve(peer, host=host.bus_host, port=host.bus_port), identity)
+            except (UnreachableError, UndecidedError) as exc:
+                problems.append(str(exc))
+    raise UnreachableError(f"no host with nodes has described the cluster: {'; '.join(problems)}")
+
+
+def query_host_info(
+    peer: JoinTarget, identity: PeerIdentity | None = None
+) -> tuple[ClusterInfoReply, ClusterSecrets | None, str]:
+    """Fetch one host's description with `query_remote_bus`, by default under a new identity."""
     identity = identity or PeerIdentity(host_id=clock.new_node_id())
     return query_remote_bus(peer, identity, ClusterInfoRequest(), ClusterInfoReply)
 
@@ -382,6 +409,8 @@ def query_remote_bus[T](
                 await stream.send(encode(request))
                 frame = await stream.receive()
         reply = None if frame is None else decode(frame)
+        if isinstance(reply, ClusterInfoRedirect):
+            raise WitnessError(peer, reply.cluster_map)
         if not isinstance(reply, kind):
             raise PeerError("the peer closed the connection")
         hidden = getattr(reply, "encrypted_secrets", b"")

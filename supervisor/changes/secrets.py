@@ -9,7 +9,7 @@ import hiredis
 
 from pycluster.runtime import clock
 from pycluster.runtime.member_login import INTERNAL_USER, secrets_of
-from pycluster.supervisor.changes.joining import JoinTarget, query_cluster_info
+from pycluster.supervisor.changes.joining import JoinTarget, query_host_info
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import has_other_hosts, load_persistent_state
@@ -57,7 +57,7 @@ def next_rotation_step(directory: ClusterDirectory, config: ClusterConfig) -> Cl
             host=host.bus_host, port=host.bus_port, secret=config.bus_secret, settings=config.settings
         )
         try:
-            _cluster, peer_secrets, _address = query_cluster_info(peer)
+            _cluster, peer_secrets, _address = query_host_info(peer)
         except InputError:
             return None
         if peer_secrets is None:

@@ -113,18 +113,18 @@ def test_witness_lets_the_cluster_survive_losing_a_data_host(lan: Lan, hosts: tu
 
 @pytest.mark.extended
 @pytest.mark.without("tls", reason="a witness with TLS loads the cryptographic libraries at its start")
-def test_host_joins_through_a_witness(hosts: tuple[Host, ...]) -> None:
+def test_host_that_joins_through_a_witness_gets_the_current_configuration(hosts: tuple[Host, ...]) -> None:
     first, second, third = hosts
-    first.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379")
-    first.connect(6379, is_admin=True).set("key", "value")
+    first.up("--nodes", "1", "--replicas", "0", "--redis-port", "6379", "--cache", "100mb")
     with running_witness(third, first) as witness:
         wait_until(lambda: _is_listening(third), "the witness to start")
+        first.cli.succeed("up", "--detach", "--cluster-node-timeout", "5000", "--databases", "32")
         address, secret = f"{third.machine.address}:{BUS_PORT}", str(first.cli.path / "secret")
         second.up("--join", address, "--secret-file", secret)
         wait_for_voters(first, 3)
-        assert second.cli.config.secret == first.cli.config.secret
-        assert second.cli.config.ports == first.cli.config.ports
-        assert second.connect(6379, is_admin=True).get("key") == "value"
+        joined, original = second.cli.config, first.cli.config
+        assert (joined.secret, joined.ports, joined.cache) == (original.secret, original.ports, "100mb")
+        assert (joined.settings["cluster-node-timeout"], joined.settings["databases"]) == ("5000", "32")
         # A late import could mix two releases of the library.
         libraries = [each.path for each in psutil.Process(witness.pid).memory_maps()]
         assert not any("cryptography" in path for path in libraries)
