@@ -191,8 +191,17 @@ def test_database_count_cannot_be_reduced_if_keys_would_be_lost(command_line: Co
         assert client.move("other", 3_000)
         assert client.flushall()
         assert_refused("has writes to")
+        # The snapshot keeps a key that has been deleted since.
+        client.set("other", 1)
+        assert client.move("other", 3_000)
+        assert client.save()
+        client.select(3_000)
+        assert client.delete("other")
+        client.select(0)
         client.set("other", 1)
         rewrite_aof(client)
+        assert_refused("has keys in")
+        assert client.save()
     command_line.succeed("up", "--detach", "--databases", "16")
 
 

@@ -20,9 +20,9 @@ CLUSTER_DATABASES = "cluster-databases"
 def check_databases(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
     """Check that no node has keys in a database that `after` removes.
 
-    Such a node could neither load its data nor replicate from a primary that has such keys. For stopped
-    nodes, the RDB files are scanned, with no time limit. So is every node's AOF, because a node cannot replay
-    a write to a removed database, even if the key has been deleted since.
+    Such a node could neither load its data nor replicate from a primary that has such keys. Every node's
+    snapshot and AOF are scanned too, with no time limit, because a node cannot load a key of a removed
+    database, even if the key has been deleted since.
 
     Raises:
         InputError: a node has such keys, or cannot be checked.
@@ -48,13 +48,13 @@ def _check_nodes(
             plan, count, {number: state.keys_count for number, state in reply.databases.items()}
         )
     for plan in plans:
-        if plan.node_id not in alive:
-            for dump in directory.node_directory(plan).rglob("*.rdb"):
-                if is_moved_aside(dump.parent):
-                    continue
+        # A running node's other RDB files are temporary, or are listed in the AOF's manifest.
+        pattern = before.settings.get("dbfilename", "dump.rdb") if plan.node_id in alive else "**/*.rdb"
+        for dump in directory.node_directory(plan).glob(pattern):
+            if not is_moved_aside(dump.parent):
                 with translate_file_errors(f"cannot read {dump}"):
-                    stored = check_rdb(dump)["databases"]
-                _check_keys_in_range(plan, count, {number: keys for number, (keys, _) in stored.items()})
+                    stored = {number: keys for number, (keys, _) in check_rdb(dump)["databases"].items()}
+                _check_keys_in_range(plan, count, stored, is_snapshot=True)
         for manifest in directory.node_directory(plan).rglob("*.manifest"):
             if not is_moved_aside(manifest.parent) and (highest := _highest_database(manifest)) >= count:
                 raise InputError(
@@ -97,10 +97,14 @@ def _option(plan: NodePlan) -> str:
     return "--databases" if plan.plain_port else "--cluster-databases"
 
 
-def _check_keys_in_range(plan: NodePlan, count: int, keys: Mapping[int, int]) -> None:
+def _check_keys_in_range(
+    plan: NodePlan, count: int, keys: Mapping[int, int], *, is_snapshot: bool = False
+) -> None:
     highest = max((number for number, keys_count in keys.items() if keys_count), default=0)
     if highest >= count:
+        owner = f"the snapshot of node {plan.name}" if is_snapshot else f"node {plan.name}"
+        remedy = ", or empty that database and then run SAVE on the node" if is_snapshot else ""
         raise InputError(
-            f"{_option(plan)} {count} is too low: node {plan.name} has keys in database {highest}; use "
-            f"at least {_option(plan)} {highest + 1}"
+            f"{_option(plan)} {count} is too low: {owner} has keys in database {highest}; use "
+            f"at least {_option(plan)} {highest + 1}{remedy}"
         )
