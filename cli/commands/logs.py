@@ -51,6 +51,8 @@ def logs(*, node: str | None, path: Path, follow: bool, lines: int) -> None:
       pycluster logs 7001 --lines 100
     """
     directory, config = open_cluster(path)
+    if config.is_witness:
+        raise InputError("a witness has no log files; it logs to standard error")
     tails = [Tail(name, file) for name, file in log_files(directory, config, node)]
     width = max(len(tail.name) for tail in tails) if len(tails) > 1 else 0
     _print_lines({tail.name: tail.last_lines(lines) for tail in tails}, width)

@@ -117,7 +117,7 @@ def status(*, path: Path, as_json: bool) -> None:
             extra["followed_databases"] = [attrs.asdict(each) for each in databases]
         click.echo(json.dumps(report.to_plain() | extra, indent=2))
     else:
-        up = format_command("up", path)
+        up = format_command("witness" if host.config.is_witness else "up", path)
         notes = [
             *(line for each in databases for line in each.lines()),
             *(_describe_write_safety(host) if report.state != "down" else ()),

@@ -71,8 +71,8 @@ def witness(
     A witness stores no data. It provides the third vote that keeps a quorum when one of two hosts is lost. It
     runs in the foreground until SIGTERM or Ctrl-C.
 
-    The first start needs --join and --secret-file, and a certificate if the other hosts use TLS. Later starts
-    use the configuration stored in the directory, updated by any options given.
+    The first start needs --join and --secret-file, and a certificate if the other hosts use --tls-cert-file.
+    Later starts use the configuration stored in the directory, updated by any options given.
 
     \b
     Examples:

@@ -108,6 +108,15 @@ def check_membership(directory: ClusterDirectory, config: ClusterConfig, *, is_j
         )
 
 
+def check_not_witness(directory: ClusterDirectory) -> None:
+    """Raise `InputError` for a witness's directory, whose settings and ports are not kept up to date."""
+    if (config := directory.load_config()) and config.is_witness:
+        raise InputError(
+            f"{directory.path} belongs to a witness: start or reconfigure it with "
+            f"`{format_command('witness', directory.path)}`, or choose another directory with --dir"
+        )
+
+
 def _check_existing_host(directory: ClusterDirectory, plan: Plan) -> None:
     before, config, stop = plan.before, plan.config, format_command("down", directory.path)
     check_running_processes(directory, before)

@@ -13,7 +13,13 @@ from contextlib import contextmanager, nullcontext
 import attrs
 
 from pycluster.supervisor.changes.change_messages import already_running_message
-from pycluster.supervisor.changes.check import check_config, check_host, check_membership, check_options
+from pycluster.supervisor.changes.check import (
+    check_config,
+    check_host,
+    check_membership,
+    check_not_witness,
+    check_options,
+)
 from pycluster.supervisor.changes.checks.file_system import check_file_system
 from pycluster.supervisor.changes.launch import DirectoryClaim, launch
 from pycluster.supervisor.changes.observe import observe
@@ -62,6 +68,8 @@ def apply_options(
         is_running = not is_replacement and has_supervisor(directory)
         if is_running and not allow_running:
             raise InputError(already_running_message(directory))
+        if not (is_running or is_replacement):
+            check_not_witness(directory)
         plan = plan_options(directory, options, is_running=is_running)
         try:
             plan, impact = check_plan(directory, plan)

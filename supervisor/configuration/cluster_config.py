@@ -160,6 +160,11 @@ class ClusterConfig(Topology):
         )
 
     @property
+    def is_witness(self) -> bool:
+        """Whether `pycluster witness` created this host. Any other host has a port, even without nodes."""
+        return not (self.nodes or self.port)
+
+    @property
     def has_shard_defaults(self) -> bool:
         """Whether stores and caches get their own defaults. False until all hosts have left release 0.9.0."""
         return SHARD_DEFAULTS_MARK in self.defaulted

@@ -128,6 +128,10 @@ def test_host_that_joins_through_a_witness_gets_the_current_configuration(hosts:
         # A late import could mix two releases of the library.
         libraries = [each.path for each in psutil.Process(witness.pid).memory_maps()]
         assert not any("cryptography" in path for path in libraries)
+        assert "belongs to a witness" in third.cli.run("up", "--detach").stderr
+        assert "a witness has no log files" in third.cli.run("logs").stderr
+        assert witness.poll() is None
+    assert f"witness --dir {third.cli.path}` to start" in third.cli.run("status").stdout
 
 
 def _is_listening(host: Host) -> bool:
