@@ -16,6 +16,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from support.command_line import CommandLine
 from support.privileges import can_simulate_reboots
+from support.waiting import wait_until
 
 from pycluster.chaos.boot import boot, record_holder
 from pycluster.chaos.disks import mounted_tmpfs
@@ -115,13 +116,22 @@ class Trial:
     def redis(self, node: Node, *args: object) -> Any:
         """Run a Redis command and return its reply or exception, such as `ConnectionError` if the node
         exited.
+
+        A command waits for a running script. On a slow machine, the node refuses it with BUSY instead.
         """
         client = redis.Redis(port=node.port, socket_timeout=TIMEOUT_S, retry=Retry(NoBackoff(), 0))
-        with client:
+        reply: Any = None
+
+        def is_answered() -> bool:
+            nonlocal reply
             try:
                 reply = client.execute_command(*args)
             except (redis.RedisError, OSError) as exc:
                 reply = exc
+            return not (isinstance(reply, redis.ResponseError) and str(reply).startswith("BUSY "))
+
+        with client:
+            wait_until(is_answered, f"the script on {node.name} to end")
         self.log.append(
             f"{node.name}> {' '.join(str(word)[:LOGGED_ARG_MAX] for word in args)}: "
             f"{str(reply)[:LOGGED_OUTPUT_MAX]}"
