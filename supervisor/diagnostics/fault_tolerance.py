@@ -92,9 +92,16 @@ def describe_single_zone(cluster_map: ClusterMap) -> list[str]:
             f"not protected against the loss of zone {zone}, which has all hosts; join hosts in other zones"
         ]
     return [
-        "not protected against the loss of a zone: no host has a zone label; "
-        f"run `{program_name()} up --zone NAME` on each"
+        f"not protected against the loss of a zone: no host has a zone label; {_label_advice(cluster_map)}"
     ]
+
+
+def _label_advice(cluster_map: ClusterMap) -> str:
+    advice = f"run `{program_name()} up --zone NAME` on each"
+    with_nodes = {member.host_id for member in cluster_map.members}
+    if all(host.zone or host.host_id in with_nodes for host in cluster_map.hosts):
+        return advice
+    return f"{advice}, but restart a witness with `{program_name()} witness --zone NAME`"
 
 
 def check_fault_tolerance(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:
@@ -144,7 +151,7 @@ def _check_loss(
 
 def _check_labels_and_acks(cluster_map: ClusterMap, ack_replicas: int) -> Iterator[Finding]:
     if unlabelled := [host.display_name for host in cluster_map.hosts if not host.zone]:
-        remedy = Remedy(f"run `{program_name()} up --zone NAME` on each")
+        remedy = Remedy(_label_advice(cluster_map))
         yield _note(UNLABELLED, f"they count as one zone ({join_truncated(unlabelled)})", remedy)
     confined = [
         shard

@@ -83,6 +83,7 @@ def test_witness_gets_a_zone_label(runbook: Runbook) -> None:
     first, second, witness = _start(runbook, "--zone", "a")
     runbook.run(second, "pycluster up --zone b")
     label = advised_commands(first.cli, "they count as one zone", NAME="c")[-1]
+    runbook.run(witness, "pycluster down")
     runbook.run_in_background(witness, label)
     wait_until_resolved(first.cli, "they count as one zone")
 
