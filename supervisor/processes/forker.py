@@ -69,6 +69,7 @@ class Forker:
         self._failures = 0
         self._failure: str | None = None
         self._changed = trio.Event()
+        # The requests that await a reply from the current fork server, in the order in which they were sent.
         self._pending: deque[trio.MemorySendChannel[ProcessIdentity]] = deque()
         # Children of the current fork server whose exit is not reported yet. The fork server cannot report on
         # other processes.
@@ -111,18 +112,32 @@ class Forker:
         Raises:
             StartError: the fork server cannot start, or exited before replying.
         """
-        stream = await self.wait_ready()
+        frame = encode_frame({"v": 1, "t": "Fork", "descriptors": len(descriptors), **request})
         sender, receiver = trio.open_memory_channel[ProcessIdentity](1)
         try:
             async with self._send_lock:
+                # There must be no checkpoint between these two lines. Otherwise, the fork server could exit
+                # in between, and this request would take a reply of the next fork server.
+                stream = await self.wait_ready()
                 self._pending.append(sender)
-                frame = encode_frame({"v": 1, "t": "Fork", "descriptors": len(descriptors), **request})
-                ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
-                sent = await self._connection.sendmsg([frame], [ancillary]) if descriptors else 0
-                await stream.send_encoded(frame[sent:])
+                await self._send(stream, frame, descriptors)
             return await receiver.receive()
         except (OSError, trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError) as exc:
             raise StartError("the fork server exited before it could start the process") from exc
+
+    async def _send(self, stream: FrameStream, frame: bytes, descriptors: Sequence[int]) -> None:
+        """Send a request. If that fails, replace the fork server, because replies are matched by order."""
+        connection = self._connection
+        ancillary = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", descriptors))
+        try:
+            sent = await connection.sendmsg([frame], [ancillary]) if descriptors else 0
+            await stream.send_encoded(frame[sent:])
+        except BaseException:
+            if self._stream is stream:
+                self._stream = None
+                # The fork server still replies to the earlier requests, and then exits.
+                connection.shutdown(socket.SHUT_WR)
+            raise
 
     async def exit_status(self, pid: int) -> int | None:
         """Return an exited child's status, negative for a signal. None if no fork server of this process
