@@ -19,6 +19,8 @@ pub(super) struct History {
     pub successes_count: usize,
     pub errors_count: usize,
     pub replayed_reads_count: usize,
+    /// The memcached retrievals that have failed after their first items.
+    pub failed_streams_count: usize,
     /// The writes whose replies state that they have not run. They must not run later either.
     pub refused: Vec<usize>,
 }
@@ -132,8 +134,9 @@ impl TestClient {
         let (client, request) = (self.generator.client, self.generator.unanswered.pop_front());
         let describe = || format!("client {client} got {} for {request:?}", excerpt(reply));
         assert_eq!(self.final_error, None, "{} after a final error", describe());
-        let error =
-            error_text(reply).or_else(|| reply.strip_prefix(b"SERVER_ERROR ").map(<[u8]>::trim_ascii_end));
+        let (items, last_line) = split_items(reply);
+        let error = error_text(reply)
+            .or_else(|| last_line.strip_prefix(b"SERVER_ERROR ").map(<[u8]>::trim_ascii_end));
         let is_rejected = error.is_some_and(|error| {
             MAX_CLIENTS_ERROR.as_bytes().strip_suffix(error).is_some_and(|code| matches!(code, b"" | b"ERR "))
         });
@@ -150,6 +153,9 @@ impl TestClient {
                     .iter()
                     .any(|code| error.starts_with(code.as_bytes()));
                 assert!(!self.is_strict && (is_known || is_rejected), "{}", describe());
+                // A large memcached retrieval is streamed, so its first items can precede the error.
+                let is_prefix = items.len() < request.accesses.len() && self.are_own_values(request, &items);
+                assert!(items.is_empty() || is_prefix, "{}", describe());
                 if is_rejected
                     || error.starts_with(b"CLUSTERDOWN")
                     || error.ends_with(NOT_EXECUTED.as_bytes())
@@ -159,6 +165,7 @@ impl TestClient {
                 // A client whose command finds no room for a link stays connected.
                 self.final_error = matches!(expected, Expected::StateChange(_)).then(describe);
                 history.errors_count += 1;
+                history.failed_streams_count += usize::from(!items.is_empty());
             }
             (None, Expected::Values { may_abort: true }) if is_null(reply) => history.refused.extend(writes),
             (None, Expected::Receivers(_)) if integer(reply) == Some(0) && !self.is_strict => {}
@@ -181,21 +188,35 @@ impl TestClient {
             Expected::ProtocolError => return false,
             Expected::Value => string(reply).into_iter().collect(),
             Expected::Values { .. } => elements(reply).filter_map(string).collect(),
-            Expected::Items => {
-                let lines = reply.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
-                lines.filter_map(|line| line.strip_prefix(b"VALUE ")).collect()
-            }
+            Expected::Items => match split_items(reply) {
+                (items, b"END\r\n") => items,
+                _ => return false,
+            },
         };
-        values.len() == request.accesses.len()
-            && values.iter().zip(&request.accesses).all(|(value, (access, is_write))| {
-                let [tag, database, latest] = numbers(value);
-                let seen =
-                    std::mem::replace(&mut self.seen[access.group], if *is_write { tag } else { latest });
-                let header_bytes = format!("{tag}:{database}:{latest}:").len();
-                (tag, database, value.len()) == (access.tag, request.database, header_bytes + access.padding)
-                    && (seen..tag).contains(&latest)
-            })
+        values.len() == request.accesses.len() && self.are_own_values(request, &values)
     }
+
+    /// Returns whether `values` are the results of the request's first accesses.
+    fn are_own_values(&mut self, request: &Request, values: &[&[u8]]) -> bool {
+        values.iter().zip(&request.accesses).all(|(value, (access, is_write))| {
+            let [tag, database, latest] = numbers(value);
+            let seen = std::mem::replace(&mut self.seen[access.group], if *is_write { tag } else { latest });
+            let header_bytes = format!("{tag}:{database}:{latest}:").len();
+            (tag, database, value.len()) == (access.tag, request.database, header_bytes + access.padding)
+                && (seen..tag).contains(&latest)
+        })
+    }
+}
+
+/// Splits a reply into its leading memcached items and the remainder.
+fn split_items(mut reply: &[u8]) -> (Vec<&[u8]>, &[u8]) {
+    let mut items = Vec::new();
+    while let Some(rest) = reply.strip_prefix(b"VALUE ") {
+        let (line, following) = rest.split_at(memchr::memchr(b'\n', rest).expect("a complete line") + 1);
+        items.push(line.trim_ascii_end());
+        reply = following;
+    }
+    (items, reply)
 }
 
 /// Returns the length of the reply at the start of `input`, if it is complete.

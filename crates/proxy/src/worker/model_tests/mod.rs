@@ -62,6 +62,12 @@ fn each_request_gets_its_own_reply_or_a_closed_connection() {
     assert!((successes_count > errors_count && replays_count > 0) || deadline.is_some());
 }
 
+#[test]
+fn streamed_memcached_retrieval_can_end_with_an_error() {
+    let history = Simulation::new(29_191_818_972_122).run();
+    assert!(history.failed_streams_count > 0, "the seed does not produce this case");
+}
+
 fn port_options(purpose: Purpose, is_sharded: bool, is_memcached: bool) -> PortOptions {
     PortOptions {
         port: 0,
