@@ -268,9 +268,17 @@ proptest! {
 
 /// Runs the persistence work of one event-loop iteration.
 fn run_persistence_step(node: &mut Node) {
+    run_snapshot_step(node);
+    run_aof_step(node);
+}
+
+fn run_snapshot_step(node: &mut Node) {
+    node.core.advance_snapshot(false);
+    node.core.handle_disk_reports();
+}
+
+fn run_aof_step(node: &mut Node) {
     let core = &mut node.core;
-    core.advance_snapshot(false);
-    core.handle_disk_reports();
     core.handle_aof_events();
     core.rewrite_if_scheduled();
     core.server.flush_aof();

@@ -7,8 +7,8 @@ use pycluster_system::clock::Now;
 use pycluster_testing::TempDir;
 
 use super::{
-    COMMANDS, append, dump_keyspace, file_names, incremental_path, rewrite, run_persistence_step, start_node,
-    try_start,
+    COMMANDS, append, dump_keyspace, file_names, incremental_path, rewrite, run_aof_step,
+    run_persistence_step, run_snapshot_step, start_node, try_start,
 };
 use crate::loading::aof_files::READ_BYTES;
 
@@ -210,8 +210,11 @@ fn cancelled_base_conversion_leaves_no_temporary_files() {
     let mut first = try_start(&scratch, &[("aof-use-rdb-preamble", "no")]).unwrap();
     append(&mut first, COMMANDS);
     first.run("BGREWRITEAOF");
+    // The snapshot's end starts the conversion, and the AOF's next step would collect a finished one.
     while !first.core.server.persistence.aof.is_converting() {
-        run_persistence_step(&mut first);
+        run_aof_step(&mut first);
+        run_snapshot_step(&mut first);
+        assert!(first.core.server.persistence.aof.rewrites.is_running(), "the rewrite has ended");
     }
     for line in ["CONFIG SET appendonly no", "SET more 1", "CONFIG SET appendonly yes"] {
         assert_eq!(first.run(line), "+OK\r\n");
