@@ -92,7 +92,11 @@ def test_redis_exporter_series_are_exported(cli: CommandLine) -> None:
         client.config_set("slowlog-log-slower-than", 0)
         client.get("key")
         client.config_set("slowlog-log-slower-than", 10_000)
-    status, text = get(cli)
+    # The page of the previous test's scrape is cached briefly.
+    for _ in attempts_until_timeout("a scrape that includes the error"):
+        status, text = get(cli)
+        if 'err="WRONGTYPE"' in text:
+            break
     assert status == 200
     exported = {series_of(each) for each in text.splitlines() if each.startswith("redis_")}
     recorded = EXPORTER_SERIES.read_text().splitlines()
