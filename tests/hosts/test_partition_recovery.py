@@ -12,6 +12,7 @@ import pytest
 import redis
 from hosts.checklist import APPLICATION_LOGIN
 from hosts.machines import PORT, Host, wait_for_replicas
+from redis.exceptions import ClusterDownError
 from support.retries import NO_RETRY
 from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
 from support.waiting import WAIT_TIMEOUT_S, wait_until
@@ -54,7 +55,11 @@ def has_received_a_message(publisher: Any, subscriber: Any) -> bool:
     """Publish once. The subscriber is disconnected after the partition, and its next call resubscribes."""
     publisher.publish("news", "hello")
     with suppress(redis.ConnectionError):
-        return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
+        try:
+            return subscriber.get_message(ignore_subscribe_messages=True, timeout=0.02) is not None
+        except ClusterDownError:
+            # The host's lease may be renewed after its other links, and redis-py resubscribes only once.
+            subscriber.subscribe("news")
     return False
 
 
