@@ -4,7 +4,7 @@ import signal
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 import psutil
@@ -19,6 +19,8 @@ from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.bus.plain.relay import CONTROL_SOCKET_NAME
 from pycluster.chaos.namespaces import Lan
+from pycluster.client import Cluster
+from pycluster.client.routing.router import Router
 
 PLAIN_PORT = 6379
 LONG_PARTITION_S = 14
@@ -175,3 +177,38 @@ def test_links_to_a_suspended_primary_with_a_closed_window_are_kept(pair: tuple[
         assert relayed.recv(100) == b"+OK\r\n"
     assert direct.wait(1, 0) == 1
     assert direct.info()["sync_partial_ok"] == resyncs
+
+
+@pytest.mark.extended
+@pytest.mark.without("tls", "password", "user", reason="tests only the client's choice of a node")
+def test_subscriber_leaves_a_cut_off_node_that_refuses_it(
+    lan: Lan, pair: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = pair
+    choose, cut_off_hosts = Router.address_for_slot, [second.machine.address]
+
+    def choose_the_cut_off_node_once(router: Router, slot: int | None, *args: Any, **kwargs: Any) -> Any:
+        node: Any = choose(router, slot, *args, **kwargs)
+        return type(node)(cut_off_hosts.pop(), PORT) if slot is None and cut_off_hosts else node
+
+    with Cluster(first.machine.address, PORT) as cluster, lan.partition([first.machine], [second.machine]):
+        cluster.ping()
+        wait_until(lambda: _refuses_subscribers(second), "the loss of the lease")
+        monkeypatch.setattr(Router, "address_for_slot", choose_the_cut_off_node_once)
+        with closing(cluster.pubsub(ignore_subscribe_messages=True)) as news:
+            news.subscribe("news")
+            assert not cut_off_hosts
+            client(first, PORT).publish("news", "hello")
+            message = news.get_message(timeout=10)
+            assert message is not None
+            assert message["data"] == b"hello"
+
+
+def _refuses_subscribers(host: Host) -> bool:
+    with client(host, PORT).pubsub() as probe:
+        probe.subscribe("probe")
+        try:
+            probe.get_message(timeout=1)
+        except ClusterDownError:
+            return True
+    return False
