@@ -550,10 +550,8 @@ class SubscriberSteps(abc.ABC):
                         self._forget(key)
         if not is_final:
             self._router.refresh.request()
-            # Another node may accept the retry, for example if this one is cut off from the majority.
-            if self._links.get(None) is link and all(
-                one.link is not link for one in self._subscriptions.values()
-            ):
+            # This node may be cut off. Only a new connection refreshes the slots and chooses a node again.
+            if all(one.link is not link for one in self._subscriptions.values()):
                 self._drop_link(link)
         elif not is_reported:
             self._messages.append(error)

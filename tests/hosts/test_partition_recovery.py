@@ -11,7 +11,7 @@ import psutil
 import pytest
 import redis
 from hosts.checklist import APPLICATION_LOGIN
-from hosts.machines import PORT, Host, wait_for_replicas
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from redis.exceptions import ClusterDownError
 from support.retries import NO_RETRY
 from support.slow_client import LARGE_POP_REPLY, LARGE_VALUE, read_while_sending, start_request
@@ -204,8 +204,38 @@ def test_subscriber_leaves_a_cut_off_node_that_refuses_it(
             assert message["data"] == b"hello"
 
 
+@pytest.mark.extended
+@pytest.mark.without("tls", "password", "user", reason="tests only the client's choice of a node")
+def test_sharded_subscriber_leaves_a_cut_off_primary_for_its_successor(
+    lan: Lan, hosts: tuple[Host, ...]
+) -> None:
+    first, *majority = hosts
+    first.up("--nodes", "1", "--replicas", "0")
+    for host in majority:
+        host.join(first)
+    wait_for_replicas(first, 2)
+    wait_for_voters(first, 3)
+
+    def new_primaries() -> list[Host]:
+        return [host for host in majority if client(host, PORT).info("replication")["role"] == "master"]
+
+    with lan.machines[-1].in_namespace(), Cluster(first.machine.address, PORT) as cluster:
+        cluster.ping()
+        with (
+            lan.partition([first.machine], [host.machine for host in majority]),
+            closing(cluster.pubsub(ignore_subscribe_messages=True)) as news,
+        ):
+            wait_until(lambda: bool(new_primaries()) and _refuses_subscribers(first), "the failover")
+            news.ssubscribe("news")
+            client(new_primaries()[0], PORT).spublish("news", "hello")
+            message = news.get_message(timeout=10)
+            assert message is not None
+            assert message["data"] == b"hello"
+
+
 def _refuses_subscribers(host: Host) -> bool:
-    with client(host, PORT).pubsub() as probe:
+    """Probe once. A node disconnects a probe that it accepted just before it lost its lease."""
+    with client(host, PORT).pubsub() as probe, suppress(redis.ConnectionError):
         probe.subscribe("probe")
         try:
             probe.get_message(timeout=1)
