@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from pycluster.runtime.lifecycle.interrupt import exit_on_interrupt
 from pycluster.runtime.lifecycle.release import is_outdated
 from pycluster.supervisor.changes.change_messages import (
     describe_backups,
@@ -97,6 +98,8 @@ def launch(
             raise ConflictError(HOST_CONFIG_NAME)
         if is_replacement and not adoption.is_up(directory, plan.before):
             raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
+        # Until the supervisor's event loop runs, every step is crash-safe and needs no cleanup.
+        exit_on_interrupt()
         claim = _resume(claim, rebuild_state=rebuild_state) if plan.seen.config else _create(claim)
         if plan.backups:
             plan.backups.settings.store(directory.path)

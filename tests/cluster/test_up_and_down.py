@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -21,6 +22,16 @@ from pycluster.supervisor.runner.rolling_restart.reexec import ReexecCommand
 from pycluster.supervisor.runner.rolling_restart.replacement import replace_supervisor
 
 Up = Callable[..., int]
+
+INTERRUPT_IN_A_FINALIZER = """
+import signal, weakref
+from pycluster.cli.main import main
+from pycluster.supervisor.processes.plain_sockets import PlainSockets
+
+PlainSockets.open = lambda *_: weakref.finalize(set(), signal.raise_signal, signal.SIGINT)
+main()
+"""
+"""Python discards an exception in a finalizer, and every import runs one."""
 
 
 def test_detached_cluster_is_serving_when_up_returns(command_line: CommandLine) -> None:
@@ -82,6 +93,14 @@ def test_interrupt_during_startup_leaves_no_processes(command_line: CommandLine)
     assert errors.strip() == ""
     assert adoption.running_nodes(command_line.directory, command_line.config) == {}
     assert adoption.running_bus(command_line.directory) is None
+
+
+def test_interrupt_in_a_finalizer_ends_the_startup(command_line: CommandLine) -> None:
+    port = find_free_port_range(1)
+    words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
+    with running([sys.executable, "-c", INTERRUPT_IN_A_FINALIZER, *words], stderr=subprocess.PIPE) as process:
+        _output, errors = process.communicate(timeout=COMMAND_TIMEOUT_S)
+    assert (process.returncode, errors) == (130, "")
 
 
 @pytest.mark.extended("test_context_manager_starts_a_cluster_and_cleans_up")
