@@ -343,7 +343,11 @@ class HostRunner:
         logged: Mapping[ShardId, str] = {}
         while True:
             await trio.sleep(self._node_timeout_ms / CHECKS_PER_TIMEOUT / 1_000)
-            activities = {run.node_id: watched.check_activity() for run, watched in self._processes.items()}
+            interval_ms = self._node_timeout_ms // CHECKS_PER_TIMEOUT
+            activities = {
+                run.node_id: watched.check_activity(interval_ms=interval_ms)
+                for run, watched in self._processes.items()
+            }
             for run, watched in self._processes.items():
                 self.host.nodes.update_cpu_delay(run, watched.cpu_delay.delay_ms)
             has_effect = self.host.check_nodes(

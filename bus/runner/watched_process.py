@@ -23,10 +23,16 @@ class OffsetHistory:
     """A process's recent replication offsets, sampled at each liveness check."""
 
     _samples: deque[tuple[int, int]] = attrs.field(factory=deque, init=False)
+    _due_ms: int | None = attrs.field(default=None, init=False)
 
-    def record(self, offset: int, *, now_ms: int) -> None:
-        """Record the current offset and drop samples that are too old to be needed."""
-        self._samples.append((now_ms, offset))
+    def record(self, offset: int, *, now_ms: int, interval_ms: int | None = None) -> None:
+        """Record the current offset and drop samples that are too old to be needed.
+
+        The next sample is due in `interval_ms`. If it is late, for example because the whole host has
+        stalled, it is dated at its due time, because its writes may be that old.
+        """
+        self._samples.append((now_ms if self._due_ms is None else min(now_ms, self._due_ms), offset))
+        self._due_ms = None if interval_ms is None else now_ms + interval_ms
         while len(self._samples) > 1 and now_ms - self._samples[1][0] >= MAX_REPLICA_LAG_MS:
             self._samples.popleft()
 
@@ -59,11 +65,14 @@ class WatchedProcess:
         with self._exit_wait:
             await self.process.wait_for_exit()
 
-    def check_activity(self) -> Activity:
-        """Sample the process, and return what it has done since the last check."""
+    def check_activity(self, *, interval_ms: int) -> Activity:
+        """Sample the process, and return what it has done since the last check.
+
+        `interval_ms` is the time until the next check.
+        """
         now_ms, heartbeat = clock.boottime_ms(), self.read_heartbeat()
         if heartbeat is not None:
-            self._offsets.record(heartbeat.replication_offset, now_ms=now_ms)
+            self._offsets.record(heartbeat.replication_offset, now_ms=now_ms, interval_ms=interval_ms)
         sample = self._sample(heartbeat or _STARTING)
         if sample.is_suspended and self.process.is_exit_stalled():
             self._exit_wait.cancel()

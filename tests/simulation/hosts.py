@@ -283,7 +283,11 @@ class SimulatedHost:
         if not self.is_stopped:
             activities = {}
             for process in self.world.live_processes(self.host_id):
-                process.offset_history.record(len(process.log), now_ms=int(self.world.timeline.now))
+                process.offset_history.record(
+                    len(process.log),
+                    now_ms=int(self.world.timeline.now),
+                    interval_ms=self.world.rules.node_timeout_ms // CHECKS_PER_TIMEOUT,
+                )
                 monitor = self._monitors.setdefault(process.incarnation, ProgressMonitor())
                 activities[process.incarnation.node_id] = monitor.observe(
                     process.sample(), now_ms=self.now_ms

@@ -49,6 +49,10 @@ def test_invariants_hold_if_buses_crash_with_their_nodes():
     assert run_plan(Plan(seed=1, hosts=2, pause_ms=700, only=faults)).world.invariants.primary_changes
 
 
+def test_invariants_hold_if_a_primary_crashes_just_after_a_stall_of_its_host():
+    assert run_plan(Plan(seed=1_220_926_663, hosts=1)).world.invariants.primary_changes
+
+
 @pytest.mark.extended
 def test_seed_replays_a_run_exactly():
     """The replay is identical across processes with different string hash seeds."""

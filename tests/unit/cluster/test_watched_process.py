@@ -13,6 +13,7 @@ from unit.cluster.plans import incarnation_of
 
 from pycluster.bus.runner.watched_process import WatchedProcess
 from pycluster.cluster.controller.progress import Activity
+from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.shared_state.heartbeat_page import HeartbeatPage
 
@@ -38,7 +39,7 @@ class FakeNode:
 
     def is_responsive(self):
         """Sample the process, and return whether it has made progress."""
-        return self.watched.check_activity() is Activity.PROGRESS
+        return self.watched.check_activity(interval_ms=200) is Activity.PROGRESS
 
     def suspend(self):
         """Stop the process, and wait until it has left the CPU."""
@@ -157,6 +158,19 @@ def test_final_position_uses_the_offset_of_the_node_if_the_bus_has_only_an_old_s
     sleeping.write_heartbeat(4, 0, 99, 90)
     end = sleeping.watched.final_offsets(incarnation_of(0))
     assert (end.offset, end.up_to_date_offset) == (99, 90)
+
+
+@pytest.mark.parametrize("check_times_ms", [(0,), (0, 3_000)], ids=["exit first", "check first"])
+def test_final_position_requires_the_writes_from_just_before_a_stall_of_the_host(
+    sleeping, monkeypatch, check_times_ms
+):
+    sleeping.write_heartbeat(2, 0, 10, 0)
+    for now_ms in check_times_ms:
+        monkeypatch.setattr(clock, "boottime_ms", lambda now_ms=now_ms: now_ms)
+        sleeping.is_responsive()
+        sleeping.write_heartbeat(4, 0, 11, 0)
+    monkeypatch.setattr(clock, "boottime_ms", lambda: 3_100)
+    assert sleeping.watched.final_offsets(incarnation_of(0)).up_to_date_offset == 11
 
 
 def test_closed_page_returns_no_heartbeat(sleeping):
