@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import NoReturn, Protocol
 
-from pycluster.runtime.lifecycle.interrupt import raise_on_interrupt
+from pycluster.runtime.lifecycle.interrupt import resume_interrupt
 from pycluster.runtime.reporting.line_queue import flush_all
 
 
@@ -64,7 +64,7 @@ def _wait_for_daemon(child: int, read_fd: int) -> NoReturn:
 
     # Use os._exit to skip exit handlers: the child now owns the lock record and all other cleanup.
     try:
-        raise_on_interrupt()
+        resume_interrupt()
         signal.signal(signal.SIGTERM, interrupt)
         if report := os.read(read_fd, 16):
             os._exit(0 if report == b"serving" else 1)

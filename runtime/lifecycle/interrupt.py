@@ -1,25 +1,28 @@
-"""Selects the effect of Ctrl-C. An ignored SIGINT, as in a shell's background job, stays ignored."""
+"""Defers Ctrl-C during work that could lose a `KeyboardInterrupt`.
 
-import os
+Python discards an exception that is raised in a callback of the import system, and an extension module may
+replace it with another one. A blocked signal would also stay pending, but child processes inherit the mask.
+"""
+
 import signal
-from typing import NoReturn
 
 
-def exit_on_interrupt() -> None:
-    """Make Ctrl-C exit immediately with status 130, without any cleanup.
+class _DeferringHandler:
+    is_pending = False
 
-    A `KeyboardInterrupt` is unreliable while modules load: Python discards one that is raised in a callback
-    of the import system, and an extension module may replace it with another exception.
-    """
+    def __call__(self, _signum: int, _frame: object) -> None:
+        self.is_pending = True
+
+
+def defer_interrupt() -> None:
+    """Defer Ctrl-C until `resume_interrupt`. An ignored SIGINT, as in a background job, stays ignored."""
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-        signal.signal(signal.SIGINT, _exit)
+        signal.signal(signal.SIGINT, _DeferringHandler())
 
 
-def raise_on_interrupt() -> None:
-    """Undo `exit_on_interrupt`."""
-    if signal.getsignal(signal.SIGINT) is _exit:
+def resume_interrupt() -> None:
+    """Undo `defer_interrupt`, and raise `KeyboardInterrupt` if a Ctrl-C has arrived since."""
+    if isinstance(handler := signal.getsignal(signal.SIGINT), _DeferringHandler):
         signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-def _exit(signum: int, _frame: object) -> NoReturn:
-    os._exit(128 + signum)
+        if handler.is_pending:
+            raise KeyboardInterrupt

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from pycluster.runtime.lifecycle.interrupt import exit_on_interrupt
+from pycluster.runtime.lifecycle.interrupt import defer_interrupt
 from pycluster.runtime.lifecycle.release import is_outdated
 from pycluster.supervisor.changes.change_messages import (
     describe_backups,
@@ -98,8 +98,6 @@ def launch(
             raise ConflictError(HOST_CONFIG_NAME)
         if is_replacement and not adoption.is_up(directory, plan.before):
             raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
-        # Until the supervisor's event loop runs, every step is crash-safe and needs no cleanup.
-        exit_on_interrupt()
         claim = _resume(claim, rebuild_state=rebuild_state) if plan.seen.config else _create(claim)
         if plan.backups:
             plan.backups.settings.store(directory.path)
@@ -108,6 +106,8 @@ def launch(
     except SupervisorError:
         lock.release()
         raise
+    # No later step waits for long. `supervise` resumes Ctrl-C just before it starts the event loop.
+    defer_interrupt()
     try:
         # Before 0.8.0, a directory had no record, so a stopped single host may be a copy.
         is_original = plan.seen.config is None or is_replacement or plan.seen.has_other_hosts

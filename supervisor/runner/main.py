@@ -6,7 +6,7 @@ from pathlib import Path
 lazy import trio
 
 from pycluster.runtime.lifecycle.daemon import daemonize
-from pycluster.runtime.lifecycle.interrupt import raise_on_interrupt
+from pycluster.runtime.lifecycle.interrupt import resume_interrupt
 from pycluster.runtime.lifecycle.loaded_code import load_optional_libraries, resolve_lazy_imports
 from pycluster.runtime.lifecycle.pid_file import pid_file
 from pycluster.runtime.lifecycle.service_manager import notify_ready
@@ -89,7 +89,7 @@ def _serve(
     display = make_display(audience)
     try:
         run = SupervisorRun(claimed, fork_server, display, sockets, lifeline=lifeline, on_serving=on_serving)
-        raise_on_interrupt()
+        resume_interrupt()
         problems = trio.run(run.run, restrict_keyboard_interrupt_to_checkpoints=True)
     finally:
         display.close()

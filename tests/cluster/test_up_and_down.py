@@ -100,7 +100,7 @@ def test_interrupt_in_a_finalizer_ends_the_startup(command_line: CommandLine) ->
     words = ["up", "--nodes", "1", "--replicas", "0", "--port", str(port), "--dir", str(command_line.path)]
     with running([sys.executable, "-c", INTERRUPT_IN_A_FINALIZER, *words], stderr=subprocess.PIPE) as process:
         _output, errors = process.communicate(timeout=COMMAND_TIMEOUT_S)
-    assert (process.returncode, errors) == (130, "")
+    assert (process.returncode, errors.strip()) == (130, "")
 
 
 @pytest.mark.extended("test_context_manager_starts_a_cluster_and_cleans_up")

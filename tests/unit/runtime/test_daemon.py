@@ -12,9 +12,9 @@ PROGRAM = """
 import sys
 from pathlib import Path
 from pycluster.runtime.lifecycle.daemon import daemonize
-from pycluster.runtime.lifecycle.interrupt import exit_on_interrupt
+from pycluster.runtime.lifecycle.interrupt import defer_interrupt
 
-exit_on_interrupt()
+defer_interrupt()
 detach = daemonize(Path(sys.argv[1]), Path("log"))
 print("starting", flush=True)
 sys.stdin.read()
