@@ -105,8 +105,6 @@ class PeerIdentity:
     ``cluster_id`` is None until the host joins a cluster. ``incarnation`` increases with each bus start and
     ``token`` is random; together they distinguish two buses with the same host id. ``version`` is the
     pycluster version, and ``dialed_host`` is the address to which a client has connected.
-
-    Never name a field ``knows`` or ``reads_hidden``: release 0.9.0 still checks the types of these two.
     """
 
     host_id: str = attrs.field(validator=is_hex_id)

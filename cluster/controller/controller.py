@@ -42,7 +42,7 @@ class Controller:
         self._wake_ms: dict[ShardId, int] = {}
         """The pending timers of the shards. An idle shard has none, and so costs nothing per event."""
         self._changed_nodes: set[NodeId] = set()
-        self._zones_may_differ = self._may_change_modes = False
+        self._zones_may_differ = False
         self._limits = LimitRecorder()
         self._cluster_map: ClusterMap | None = None
         self._replica_balancer = ReplicaBalancer()
@@ -59,7 +59,6 @@ class Controller:
                 before.members_by_id.keys() - cluster_map.members_by_id.keys(),
             )
         self._zones_may_differ = self._limits.may_differ = True
-        self._may_change_modes |= before is not None and len(cluster_map.hosts) < len(before.hosts)
         known = {} if before is None or _affects_all_shards(before, cluster_map) else before.shards_by_id
         for shard in cluster_map.shards:
             if known.get(shard.shard_id) != shard:
@@ -85,7 +84,6 @@ class Controller:
         self._zones_may_differ |= report.zone != self.incarnations.reported_zone(host_id)
         self._limits.may_differ |= bus_incarnation is None
         self._limits.may_differ |= report.limits != self.incarnations.reported_limits(host_id)
-        self._may_change_modes |= report.knows_shard_modes != self.incarnations.knows_shard_modes(host_id)
         changed = self.incarnations.handle_report(host_id, report)
         if self.incarnations.bus_incarnation(host_id) != bus_incarnation:
             self._mark_hosts_dirty({host_id})
@@ -156,12 +154,6 @@ class Controller:
         if self._cluster_map is None:
             return [], []
         due = {shard_id for shard_id, wake_ms in self._wake_ms.items() if wake_ms <= now_ms}
-        if self._may_change_modes:
-            # A mode depends on the releases of all hosts, including those without a node of the shard.
-            self._may_change_modes = False
-            hosts = self._cluster_map.hosts
-            if all(self.incarnations.knows_shard_modes(host.host_id) is not None for host in hosts):
-                due |= self._shard_controllers.keys()
         is_probe_committed = self._quorum.observe(self._cluster_map.version, now_ms=now_ms)
         if is_probe_committed:
             due |= {shard_id for shard_id, each in self._shard_controllers.items() if each.switchover}

@@ -101,8 +101,7 @@ class InSyncSetTracker:
                 # A member in a lost zone would keep the replicas in the primary's zone out of the set.
                 and not (cluster_map.has_zones and incarnations.is_host_down(hosts[incarnation.node_id]))
             }
-        # A primary of release 0.9.0 reports no mode, and ignores proposals.
-        uses_handshake = shard.is_replicated or (not ack_replicas and primary_state.mode is not None)
+        uses_handshake = shard.is_replicated or not ack_replicas
         if uses_handshake:
             retained -= dropped
         eligible = up_to_date | retained
@@ -134,7 +133,7 @@ class InSyncSetTracker:
         # A set too small to acknowledge writes may belong to a new primary that holds the only copy of
         # earlier acknowledged writes. A replica must receive those writes before it joins.
         is_enough = len(shard.in_sync_set) >= ack_replicas
-        if not ack_replicas or (is_enough and set(desired) >= set(shard.in_sync_set)):
+        if is_enough and set(desired) >= set(shard.in_sync_set):
             return change
         if len(desired) < ack_replicas or shard.primary is None:
             return None

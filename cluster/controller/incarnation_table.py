@@ -23,7 +23,6 @@ class _HostEntry:
     zone: str | None = None
     memory: Mapping[NodeId, NodeMemory] = attrs.field(factory=dict)
     limits: Mapping[NodeId, int] | None = None
-    knows_shard_modes: bool = False
 
 
 class IncarnationTable:
@@ -63,7 +62,6 @@ class IncarnationTable:
             zone=report.zone,
             memory=report.memory or {},
             limits=report.limits,
-            knows_shard_modes=report.knows_shard_modes,
         )
         self._final_positions.update({end.incarnation.node_id: end for end in report.final_positions})
         self.record_up_to_date_replicas(
@@ -118,11 +116,6 @@ class IncarnationTable:
         if known is None or known.ack_replicas is None or known.fsync_always is None:
             return rules
         return attrs.evolve(rules, ack_replicas=known.ack_replicas, fsync_always=known.fsync_always)
-
-    def knows_shard_modes(self, host_id: HostId) -> bool | None:
-        """Whether a host's release supports `ShardRecord.mode`. None if the host has not reported."""
-        known = self._hosts.get(host_id)
-        return None if known is None else known.knows_shard_modes
 
     def reported_zone(self, host_id: HostId) -> str | None:
         """Return the zone that a host has reported. None if it has not reported."""

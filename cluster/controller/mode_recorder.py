@@ -5,8 +5,7 @@ within one host has no replica to wait for, and keeps eventual mode's faster fai
 """
 
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
-from pycluster.cluster.last_loss import NO_LOSS
-from pycluster.cluster.map.changes import ChangeShardMode, ForgetLoss
+from pycluster.cluster.map.changes import ChangeShardMode
 from pycluster.cluster.map.cluster_map import ClusterMap, ShardRecord
 from pycluster.cluster.rules import FailoverRules
 from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode
@@ -14,7 +13,7 @@ from pycluster.cluster.shard_mode import HOST_MODE, Consistency, ShardMode
 
 def mode_change(
     shard: ShardRecord, cluster_map: ClusterMap, incarnations: IncarnationTable, host_rules: FailoverRules
-) -> ChangeShardMode | ForgetLoss | None:
+) -> ChangeShardMode | None:
     """Return the change that records a shard's mode, or None if the map is up to date.
 
     `host_rules` are the rules of the primary's host.
@@ -22,25 +21,10 @@ def mode_change(
     report = None if shard.primary is None else incarnations.live_report(shard.primary)
     if report is None or report.data is None:
         return None
-    if shard.last_loss != NO_LOSS and has_outdated_host(cluster_map, incarnations):
-        return ForgetLoss(shard_id=shard.shard_id, entry_version=shard.entry_version)
     mode = _overrides(report.data.mode or HOST_MODE, shard, cluster_map, host_rules)
-    if mode == shard.mode == HOST_MODE:
-        return None
-    support = {incarnations.knows_shard_modes(host.host_id) for host in cluster_map.hosts}
-    if False in support:
-        mode = HOST_MODE
-    elif None in support and all(each.mode == HOST_MODE for each in cluster_map.shards):
-        # No recorded mode proves that the hosts without a report have been upgraded.
-        return None
     if mode == shard.mode:
         return None
     return ChangeShardMode(shard_id=shard.shard_id, entry_version=shard.entry_version, mode=mode)
-
-
-def has_outdated_host(cluster_map: ClusterMap, incarnations: IncarnationTable) -> bool:
-    """Whether a host is known to run a release that supports neither `mode` nor `last_loss` of a shard."""
-    return any(incarnations.knows_shard_modes(host.host_id) is False for host in cluster_map.hosts)
 
 
 def _overrides(

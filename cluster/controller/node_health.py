@@ -154,7 +154,7 @@ class LocalNodeState:
         )
         if state != self._cached_report[0]:
             incarnation = self.incarnation
-            # To a coordinator of release 0.9.0, a damaged node is still loading, so it is not promoted.
+            # A damaged node reports no data, like a node that is still loading, so it is not promoted.
             is_damaged = self.data is not None and self.data.has_damaged_files
             report = (
                 None

@@ -65,7 +65,7 @@ class HostReporter:
         report = HostReport(
             seq=self._seq,
             incarnations=incarnations,
-            knows_shard_modes=all(each.data is None or each.data.mode is not None for each in incarnations),
+            knows_shard_modes=True,
             exited=exited,
             ack_replicas=self._rules.ack_replicas,
             fsync_always=self._rules.fsync_always,

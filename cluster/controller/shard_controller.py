@@ -8,7 +8,7 @@ from pycluster.cluster.controller.hung_nodes import deferred_kill_wait_reason
 from pycluster.cluster.controller.in_sync_set import InSyncSetTracker, with_zone_limit
 from pycluster.cluster.controller.incarnation_table import IncarnationTable
 from pycluster.cluster.controller.leftover_data import persistence_history
-from pycluster.cluster.controller.mode_recorder import has_outdated_host, mode_change
+from pycluster.cluster.controller.mode_recorder import mode_change
 from pycluster.cluster.controller.partition_failover import PartitionFailover
 from pycluster.cluster.controller.promotion_loss import promotion_loss
 from pycluster.cluster.controller.quorum_probe import QuorumProbe
@@ -142,7 +142,7 @@ class ShardController:
         if (promotion := decision.change) is not None:
             if promotion.incarnation != primary:
                 change = self._build_primary_change(shard, promotion, decision, incarnations, now_ms)
-                if not change.is_planned and not has_outdated_host(cluster_map, incarnations):
+                if not change.is_planned:
                     loss = promotion_loss(shard, promotion.incarnation, cluster_map, incarnations, rules)
                     change = attrs.evolve(change, loss=loss)
                 # Only a new primary's set may shrink without that primary's confirmation.

@@ -9,7 +9,7 @@ from typing import Protocol
 
 import attrs
 
-from pycluster.cluster.last_loss import NO_LOSS, LastLoss
+from pycluster.cluster.last_loss import LastLoss
 from pycluster.cluster.map.cluster_map import (
     HOSTS_MAX,
     ClusterMap,
@@ -163,18 +163,6 @@ class RecordLoss:
         if (shard := draft.shards_by_id.get(self.shard_id)) is None:
             raise ChangeRejectedError(f"shard {self.shard_id} does not exist")
         return with_shard(draft, attrs.evolve(shard, last_loss=shard.last_loss.merged_with(self.loss)))
-
-
-@attrs.frozen(kw_only=True)
-class ForgetLoss:
-    """Clear a shard's `last_loss`, which a host of release 0.9.0 would omit from the map's digest."""
-
-    shard_id: ShardId
-    entry_version: int
-
-    def apply(self, draft: ClusterMap) -> ClusterMap:
-        shard = _shard_at_version(draft, self.shard_id, self.entry_version)
-        return with_shard(draft, attrs.evolve(shard, last_loss=NO_LOSS))
 
 
 @attrs.frozen(kw_only=True)

@@ -124,7 +124,7 @@ class ReplicationState:
         obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
             persistence. 0 if none did, and once it has rejoined its shard.
         evicts_any_key: It is a cache, by `runtime.shard_kind.is_cache`.
-        mode: Its durability settings. None if its release does not report them.
+        mode: Its durability settings. None stands for those of its host.
         proposal: The proposal that it has accepted at `entry_version`, as a primary.
         is_proposal_confirmed: One of the proposed replicas has every answered write, or none is proposed.
         is_stopping: It is shutting down, and has handed over its primary role if it had one.

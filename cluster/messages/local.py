@@ -31,8 +31,6 @@ from pycluster.cluster.wire import LATER, from_plain, to_plain, wire_names
 from pycluster.cluster.wire import MessageError as MessageError
 
 PROTOCOL_VERSION = 1
-SUPPORTED_VERSIONS = (1, 2, 3)
-"""Release 0.9.0 sends version 3 if a message carries cluster-wide settings. The encoding is the same."""
 
 _classes: dict[str, type] = {}
 _wire_names: dict[type, str] = {}
@@ -79,7 +77,7 @@ def decode(frame: dict[str, Any]) -> object:
     """
     fields = dict(frame)
     version, name = fields.pop("v", None), fields.pop("t", None)
-    if type(version) is not int or version not in SUPPORTED_VERSIONS:
+    if type(version) is not int or version != PROTOCOL_VERSION:
         raise MessageError(f"unsupported protocol version {version!r:.60}")
     kind = _classes.get(name) if type(name) is str else None
     if kind is None:

@@ -265,7 +265,7 @@ class HostReport:
         zone: The host's zone; empty if it has no label.
         memory: The memory of its nodes, by node id. None unless placement is automatic.
         limits: The `maxmemory` of its running nodes, by node id.
-        knows_shard_modes: The bus and its running nodes are of a release that supports `ShardRecord.mode`.
+        knows_shard_modes: Always true. Without it, a coordinator of release 0.10.0 clears every shard's mode.
     """
 
     wire_name = "HostReport"

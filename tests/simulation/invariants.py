@@ -104,7 +104,7 @@ class Invariants:
     def _check_granted_locks(self, cluster_map: ClusterMap) -> None:
         """S13: a new primary has every lock that the old one has granted, or the shard records a loss."""
         previous = self.committed.get(cluster_map.version - 1)
-        if previous is None or self.world.outdated_hosts:
+        if previous is None:
             return
         for shard in cluster_map.shards:
             before = previous.shards_by_id.get(shard.shard_id)

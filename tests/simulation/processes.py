@@ -146,10 +146,9 @@ class SimulatedNode:
             return None
         shard = self.shard
         entry_version = 0 if shard is None else shard.entry_version
-        mode = None if self.host_id in self.world.outdated_hosts else self.world.mode
         if self.has_foreign_data:
             return ReplicationState(
-                mode=mode,
+                mode=self.world.mode,
                 fence_version=self.fence_version,
                 pause_version=self.pause_version,
                 entry_version=entry_version,
@@ -180,7 +179,7 @@ class SimulatedNode:
             has_persistence=self.world.has_persistence,
             is_memory_only=not self.world.has_persistence and (self.has_replicated or not self.log),
             evicts_any_key=self.world.evicts_any_key,
-            mode=mode,
+            mode=self.world.mode,
             proposal=self.proposal,
             is_proposal_confirmed=self.is_proposal_confirmed,
             is_stopping=self.is_stopping,

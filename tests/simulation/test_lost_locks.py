@@ -59,14 +59,6 @@ def test_loss_survives_a_switchover_and_a_failover():
     assert shard(world).last_loss == loss
 
 
-def test_loss_is_recorded_only_while_every_host_supports_it():
-    world = start_cluster(1, shards=1, has_persistence=False, evicts_any_key=True)
-    crash_all_nodes(world)
-    world.outdated_hosts = {world.cluster_map.members[1].host_id}
-    crash_all_nodes(world)
-    assert shard(world).last_loss == NO_LOSS
-
-
 def _cut_off_primary_as_its_replica_joins() -> None:
     world = start_cluster(1, shards=1)
     primary, replica = primary_of(world, shard(world).shard_id), shard(world).in_sync_set[0]

@@ -187,21 +187,6 @@ def test_shard_within_one_host_stays_eventual():
     assert shard(cluster(hosts=1)).mode == HOST_MODE
 
 
-def test_mode_lasts_only_while_every_host_supports_it():
-    world = World(1, shards=1, is_replicated=True)
-    world.outdated_hosts = {world.cluster_map.members[1].host_id}
-    world.run_until(3_000)
-    assert (shard(world).mode, len(shard(world).in_sync_set)) == (HOST_MODE, 1)
-    outdated, world.outdated_hosts = world.outdated_hosts, set()
-    report(world, *world.live_processes())
-    world.advance(500)
-    assert (shard(world).is_replicated, len(shard(world).in_sync_set)) == (True, 1)
-    world.outdated_hosts = outdated
-    report(world, *world.live_processes())
-    world.advance(500)
-    assert shard(world).mode == HOST_MODE
-
-
 def test_map_records_the_settings_that_differ_from_the_hosts():
     world = cluster(hosts=1)
     world.mode = ShardMode(consistency=Consistency.ACKNOWLEDGED, fsync_always=True)

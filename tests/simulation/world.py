@@ -78,8 +78,6 @@ class World:
             consistency=Consistency.REPLICATED if is_replicated else consistency, fsync_always=fsync_always
         )
         """The durability settings that the nodes report."""
-        self.outdated_hosts: set[HostId] = set()
-        """The hosts whose nodes run a release without shard modes."""
         self.has_persistence, self.evicts_any_key = has_persistence, evicts_any_key
         self.rng = random.Random(seed)
         self.timeline = Timeline()

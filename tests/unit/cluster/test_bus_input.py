@@ -1,4 +1,4 @@
-"""Unknown nodes, malformed input and newer protocol versions on the bus socket."""
+"""Unknown nodes, malformed input and messages of newer releases on the bus socket."""
 
 import socket
 
@@ -78,8 +78,8 @@ async def test_node_that_sends_an_unexpected_message_type_is_disconnected(spec: 
 async def test_unknown_message_is_rejected_only_if_it_is_a_request(spec: BusSpec) -> None:
     async with running_bus(spec):
         frames, _ = await join(spec, 0)
-        await frames.send({"v": 2, "t": "NodeMood", "mood": "good"})
-        await frames.send({"v": 2, "t": "NodeWish", "number": 7})
+        await frames.send({"v": 1, "t": "NodeMood", "mood": "good"})
+        await frames.send({"v": 1, "t": "NodeWish", "number": 7})
         assert await next_of(frames, RequestDone) == RequestDone(
             request_id=7, problem=UNSUPPORTED_REQUEST_ERROR
         )

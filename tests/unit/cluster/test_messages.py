@@ -39,7 +39,7 @@ def test_message_is_encoded_as_a_map_of_version_type_and_fields() -> None:
 @pytest.mark.parametrize(
     ("change", "error"),
     [
-        ({"v": 4}, "unsupported protocol version 4"),
+        ({"v": 2}, "unsupported protocol version 2"),
         ({"v": True}, "protocol version True"),
         ({"t": "NodeFarewell"}, "unknown message 'NodeFarewell'"),
         ({"t": ["NodeHello"]}, "unknown message"),
@@ -61,7 +61,7 @@ def test_invalid_message_is_rejected_with_an_error_that_names_the_field(
 
 
 def test_unknown_fields_from_a_newer_version_are_ignored() -> None:
-    assert decode({**HELLO, "v": 2, "colour": "red"}) == decode(HELLO)
+    assert decode({**HELLO, "colour": "red"}) == decode(HELLO)
 
 
 @pytest.mark.parametrize("field", sorted(HELLO))

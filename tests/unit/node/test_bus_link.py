@@ -228,7 +228,7 @@ async def test_unknown_messages_from_a_newer_bus_are_ignored(
     async def bus(frames: FrameStream) -> None:
         await receive(frames)
         await frames.send(encode(NodeWelcome(view=VIEW)))
-        await frames.send({"v": 2, "t": "BusMood", "mood": "good"})
+        await frames.send({"v": 1, "t": "BusMood", "mood": "good"})
         await frames.send(encode(UPDATE))
         await trio.sleep_forever()
 
