@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 lazy from importlib.metadata import PackageNotFoundError, version
 
-PREVIOUS_RELEASE = "0.9.0"
+PREVIOUS_RELEASE = "0.10.0"
 """The oldest release that can run in one cluster with this one. Releases 0.2.0 and 0.3.0 report 0.1.0."""
 
 

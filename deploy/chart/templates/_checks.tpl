@@ -89,7 +89,7 @@
   {{- if and (semverCompare "<0.8.0-0" $release) (not $.Values.replicasResynced) -}}
     {{- fail "the replicas and AOFs of releases before 0.8.0 can differ from their primary: run the full sync and the rewrite as docs/guides/upgrade-notes.md shows, and then set replicasResynced=true" -}}
   {{- end -}}
-  {{- if and (semverCompare "<0.9.0-0" $release) (or $before (dig "status" "replicas" 0 .)) -}}
+  {{- if and (semverCompare "<0.10.0-0" $release) (or $before (dig "status" "replicas" 0 .)) -}}
     {{- fail (printf "the pods of release %s cannot run alongside this release. Upgrade one release at a time, or prepare a shutdown as docs/guides/upgrading.md shows, and stop all pods:\nkubectl -n %s scale statefulset %s --replicas=0\nWhen they have exited, repeat the upgrade. Helm 4 also needs --force-conflicts." $release $.Release.Namespace $name) -}}
   {{- end -}}
   {{- $had := false -}}

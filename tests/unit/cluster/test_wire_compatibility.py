@@ -38,9 +38,9 @@ def _register_all_messages():
 
 
 @pytest.mark.parametrize("name", sorted(SAMPLES[PREVIOUS_RELEASE].keys() - STORED_RECORDS.keys()))
-def test_released_message_round_trips_byte_for_byte_except_for_its_protocol_version(name):
-    released = cbor2.loads(SAMPLES[PREVIOUS_RELEASE][name])
-    assert cbor2.dumps(local.encode(local.decode(released))) == cbor2.dumps(released | {"v": 1})
+def test_released_message_round_trips_byte_for_byte(name):
+    released = SAMPLES[PREVIOUS_RELEASE][name]
+    assert cbor2.dumps(local.encode(local.decode(cbor2.loads(released)))) == released
 
 
 @pytest.mark.parametrize("release", sorted(SAMPLES))
@@ -51,7 +51,8 @@ def test_released_state_record_round_trips_byte_for_byte(name, release):
 
 
 @pytest.mark.parametrize(
-    ("release", "digest"), [("0.3.0", "a0d61e85dba2ac78"), ("0.9.0", "515f756dc60eeb56")]
+    ("release", "digest"),
+    [("0.3.0", "a0d61e85dba2ac78"), ("0.9.0", "515f756dc60eeb56"), ("0.10.0", "1d122497d89e11a0")],
 )
 def test_stored_cluster_map_keeps_the_digest_that_the_previous_release_computes(release, digest):
     state = from_plain(PersistentState, cbor2.loads(SAMPLES[release]["bus.state"]), "state")
