@@ -39,14 +39,12 @@ class PortChangeCommands:
     Args:
         entries: The node's settings and users.
         directory: The cluster directory, which contains the supervisor's socket.
-        node_id: The node's id.
         plain_port: The plain port of the node's shard, or 0 for a shard with slots.
     """
 
-    def __init__(self, entries: NodeEntries, directory: Path, node_id: str, plain_port: int) -> None:
+    def __init__(self, entries: NodeEntries, directory: Path, plain_port: int) -> None:
         self._entries = entries
         self._directory = directory
-        self._node_id = node_id
         self._plain_port = plain_port
         self._timeout_s = PLAIN_PORT_TIMEOUT_S if plain_port else PROXY_PORT_TIMEOUT_S
 
@@ -139,8 +137,7 @@ class PortChangeCommands:
         return result
 
     async def _request(self, request: Mapping[str, object]) -> Mapping[str, Any]:
-        # Only a supervisor of release 0.9.0 reads `node`, and requires it.
-        request = {**request, "node": self._node_id, "port": self._plain_port}
+        request = {**request, "port": self._plain_port}
         return await request_supervisor(self._directory, request, heartbeat_timeout_s=self._timeout_s)
 
 

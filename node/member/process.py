@@ -203,7 +203,7 @@ async def serve_member(
     acl_table, replication_table = AclFileCommands(engine).table(), ReplicationCommands(None).table()
     table = {**cluster_table, **config_table, **acl_table, **replication_table}
     entries = NodeEntries(engine, users.committed)
-    table |= PortChangeCommands(entries, spec.bus_socket.parent, spec.node_id, spec.plain_port).table()
+    table |= PortChangeCommands(entries, spec.bus_socket.parent, spec.plain_port).table()
     if spec.plain_port:
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"

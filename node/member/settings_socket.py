@@ -13,7 +13,6 @@ from typing import Any
 
 import trio
 
-from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING
 from pycluster.node._engine import EngineError, node_file_limit
 from pycluster.node.settings.assignment import Assignment
 from pycluster.node.settings.baseline import SettingsBaseline
@@ -40,9 +39,6 @@ async def serve_assignment(
         before = assignment.applied_version
         if "settings" in request:
             assignment.assign(request["settings"], request["version"], request["stale"])
-            if not request.get("knows_defaults"):
-                # After a rollback, a supervisor of release 0.9.0 would fail on a name that it does not know.
-                assignment.confirm([CONSISTENCY_DEFAULT_SETTING])
             baseline.record_reassignment(assignment.pending)
         assignment.confirm(request.get("applied", ()))
         if values := request.get("apply"):

@@ -30,7 +30,7 @@ class Assignment:
         names = {*stale} if version is None else {*values, *self._values}
         self.pending.update(stale, (name for name in names if values.get(name) != self._values.get(name)))
         if PERSISTENCE_DEFAULT_SETTING in self.pending:
-            # The default is sent with the settings that it determines. Release 0.9.0 knows only those.
+            # The default is sent with the settings that it determines.
             self.pending = self.pending - {PERSISTENCE_DEFAULT_SETTING} | {*PERSISTENCE_SETTINGS}
         unassigned = {name: each for name, each in self._values.items() if name not in names}
         self._values = unassigned | {name: each for name, each in values.items() if name in names}

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import attrs
 
 from pycluster.runtime.lifecycle.interrupt import defer_interrupt
-from pycluster.runtime.lifecycle.release import is_outdated
 from pycluster.supervisor.changes.change_messages import (
     describe_backups,
     describe_overrides,
@@ -23,14 +22,12 @@ from pycluster.supervisor.changes.live_settings import (
     drop_node_overrides,
 )
 from pycluster.supervisor.changes.options.outdated_options import enforced_settings
-from pycluster.supervisor.changes.persistence_upgrade import FIRST_RELEASE, without_shard_defaults
 from pycluster.supervisor.changes.plan import Plan
 from pycluster.supervisor.changes.secrets import without_weak_secrets
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK
 from pycluster.supervisor.configuration.topology import NodePlan
 from pycluster.supervisor.confirmation import print_notes
-from pycluster.supervisor.diagnostics.versions import running_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.bus_state import (
     nodes_missing_from_config,
@@ -183,14 +180,9 @@ def _resume(claim: DirectoryClaim, *, rebuild_state: bool) -> DirectoryClaim:
 def _with_current_defaults(
     directory: ClusterDirectory, before: ClusterConfig, config: ClusterConfig
 ) -> tuple[ClusterConfig, ClusterConfig]:
-    """Adapt both configs if release 0.9.0 has run the host last, even by a rollback. Stores `before`."""
-    stored, versions = before, running_versions(directory, before).values()
-    is_outdated_running = any(each and is_outdated(each, FIRST_RELEASE) for each in versions)
-    if is_outdated_running and before.has_shard_defaults:
-        before, config = without_shard_defaults(before), without_shard_defaults(config)
-    if is_outdated_running or PROTECTED_DEFAULT_MARK not in before.defaulted:
+    """Adapt both configs if the directory is from release 0.9.0 or earlier. Stores `before`."""
+    if PROTECTED_DEFAULT_MARK not in (stored := before).defaulted:
         before, config = (migrate_protected_mode(directory, each, before=stored) for each in (before, config))
-    if before != stored:
         directory.write_config(before)
     return before, config
 

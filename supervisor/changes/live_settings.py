@@ -219,6 +219,7 @@ def _reconcile(
     try:
         is_unaffected = progress.version is not None and progress.pending.keys() <= progress.errors.keys()
         timeout_s = _UNAFFECTED_TIMEOUT_S if is_unaffected else PROBE_TIMEOUT_S
+        # Without `knows_defaults`, a node of release 0.10.0 skips `consistency-default`.
         request(timeout_s, settings=settings, version=version, stale=[*progress.pending], knows_defaults=True)
         if not (names := [name for name in progress.pending if name not in progress.errors]):
             return progress

@@ -18,15 +18,6 @@ from pycluster.supervisor.configuration.settings import STOP_WRITES_SETTING
 from pycluster.supervisor.directory.node_settings import settings_without_shares
 from pycluster.supervisor.monitoring.aof_space import DiskSpace
 
-FIRST_RELEASE = "0.10.0"
-"""The first release whose nodes know these defaults."""
-
-
-def without_shard_defaults(config: ClusterConfig) -> ClusterConfig:
-    """Return the config of a host that has been rolled back, and needs the upgrade again."""
-    names = (name for name in config.defaulted if name != SHARD_DEFAULTS_MARK)
-    return attrs.evolve(config, defaulted=with_port_marks(names, ()))
-
 
 def with_shard_defaults(config: ClusterConfig, *, has_save_option: bool) -> ClusterConfig:
     """Return the config of an upgraded host, whose stores keep their save points and wait for their AOFs.

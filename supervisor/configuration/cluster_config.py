@@ -166,7 +166,7 @@ class ClusterConfig(Topology):
 
     @property
     def has_shard_defaults(self) -> bool:
-        """Whether stores and caches get their own defaults. False until all hosts have left release 0.9.0."""
+        """Whether stores and caches get their own defaults. False in a directory of 0.9.0 or earlier."""
         return SHARD_DEFAULTS_MARK in self.defaulted
 
     @property

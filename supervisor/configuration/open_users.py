@@ -15,10 +15,7 @@ from pycluster.supervisor.wording import join_truncated
 
 PROTECTED_MODE = "protected-mode"
 PROTECTED_DEFAULT_MARK = "protected-by-default"
-"""In `ClusterConfig.defaulted`: the host assigns `protected-mode yes` unless the setting has a value.
-
-The engine's own default stays `no`, so a process that a supervisor of release 0.9.0 starts refuses nobody.
-"""
+"""In `ClusterConfig.defaulted`: the host assigns `protected-mode yes` unless the setting has a value."""
 _OTHERS_WRITE = 0o002
 
 

@@ -1,6 +1,6 @@
 """The persistence that a store or a cache has unless the user sets `save` or `appendonly`. No I/O.
 
-A host records its shards' history as marks in `ClusterConfig.defaulted`, which release 0.9.0 ignores:
+A host records its shards' history as marks in `ClusterConfig.defaulted`:
 
 | Mark | Meaning |
 |---|---|

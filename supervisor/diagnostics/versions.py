@@ -39,16 +39,6 @@ def known_versions(host: HostState) -> dict[str, str]:
     return versions
 
 
-def are_all_upgraded(host: HostState, release: str) -> bool:
-    """Return whether this host's processes and all other hosts are known to run `release` or a later one."""
-    if host.state is None:
-        return False
-    reported = host.versions.hosts if host.versions else {}
-    others = (reported.get(each.host_id, "") for each in host.hosts if each.host_id != host.state.host_id)
-    versions = (*running_versions(host.directory, host.config).values(), *others)
-    return not any(is_outdated(each, release) for each in versions)
-
-
 def mixed_version_notes(versions: Mapping[str, str]) -> list[str]:
     """Return one line per version if several versions are running, and nothing otherwise."""
     by_version: dict[str, list[str]] = {}

@@ -14,7 +14,7 @@ RDB_VERSION = 80
 """The highest RDB version that nodes write. Must match the engine's `rdb/opcode.rs`."""
 FORMAT_VERSION_BY_FILE = {
     "cluster.json": CONFIG_FORMAT_VERSION,
-    # Release 0.9.0 reads all versions of this layout, but refuses a rollback if a higher one is reported.
+    # Release 0.10.0 reads all versions of this layout, but refuses a rollback if a higher one is reported.
     "bus.state": FORMAT_VERSION_MIN,
     "dump.rdb": RDB_VERSION,
     RESTART_FILE_NAME: RDB_VERSION,

@@ -1,22 +1,16 @@
-"""Gives a host from release 0.9.0 the default persistence, once all hosts have been upgraded."""
+"""Gives a directory from release 0.9.0 or earlier the default persistence, once its nodes have loaded."""
 
 import logging
 
 import attrs
 import trio
 
-from pycluster.supervisor.changes.persistence_upgrade import (
-    FIRST_RELEASE,
-    with_aofs_that_fit,
-    with_shard_defaults,
-)
+from pycluster.supervisor.changes.persistence_upgrade import with_aofs_that_fit, with_shard_defaults
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
-from pycluster.supervisor.diagnostics.versions import are_all_upgraded
 from pycluster.supervisor.directory.node_settings import with_recorded_stores
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.monitoring.aof_space import measure_disk_space, waiting_ports
 from pycluster.supervisor.monitoring.collector import probe_nodes
-from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.reconfiguration import Reconfiguration
 from pycluster.supervisor.runner.start_record import StartRecord
@@ -28,7 +22,7 @@ CHECK_INTERVAL_S = 3.0
 
 @attrs.define
 class PersistenceUpgrader:
-    """Changes the host's config when the versions and the disk space allow it."""
+    """Changes the host's config when the disk space allows it."""
 
     _tree: ProcessTree
     _reconfiguration: Reconfiguration
@@ -70,8 +64,6 @@ class PersistenceUpgrader:
     def _upgraded(self, config: ClusterConfig) -> ClusterConfig:
         """Return `config` with all the defaults that can apply now. Blocks."""
         directory, plans = self._tree.directory, config.active_nodes
-        if not (config.has_shard_defaults or are_all_upgraded(HostState(directory, config), FIRST_RELEASE)):
-            return config
         answers = zip(plans, probe_nodes(config, plans), strict=True)
         replies = {plan: reply for plan, reply in answers if reply and not reply.is_loading}
         if len(replies) < len(plans):

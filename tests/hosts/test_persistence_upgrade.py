@@ -26,7 +26,6 @@ def test_joined_and_upgraded_hosts_have_the_default_until_save_is_set(hosts: tup
         host.stop()
         host.cli.directory.write_config(attrs.evolve(host.cli.config, defaulted=defaulted))
     first.cli.succeed("up", "--detach")
-    assert _persistence(first) == (SAVE_POINTS_DEFAULT, "no"), "the other host's release is unknown"
     second.cli.succeed("up", "--detach")
     upgraded = [(SAVE_POINTS_DEFAULT, "yes")] * 2
     wait_until(lambda: [*map(_persistence, (first, second))] == upgraded, "an AOF on both hosts")

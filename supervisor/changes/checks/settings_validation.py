@@ -12,11 +12,9 @@ from pycluster.supervisor.changes.checks.machine import memory_warnings
 from pycluster.supervisor.changes.checks.new_stores import check_new_stores
 from pycluster.supervisor.changes.checks.open_files import max_clients_for_fd_limit
 from pycluster.supervisor.changes.checks.user_limits import check_user_count
-from pycluster.supervisor.changes.persistence_upgrade import FIRST_RELEASE
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.compression import COMPRESSION_SETTING
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING, check_node_limit
-from pycluster.supervisor.configuration.open_users import PROTECTED_MODE, has_default_password, is_protected
 from pycluster.supervisor.configuration.port_entries import is_port_entry, names_of_settings, port_entries
 from pycluster.supervisor.configuration.settings import (
     MAXCLIENTS_DEFAULT,
@@ -27,7 +25,6 @@ from pycluster.supervisor.configuration.settings import (
 )
 from pycluster.supervisor.configuration.users import check_no_acl_file
 from pycluster.supervisor.diagnostics.decompression import nodes_switching_off, predict_decompression
-from pycluster.supervisor.diagnostics.versions import are_all_upgraded
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -41,7 +38,6 @@ from pycluster.supervisor.directory.node_settings import (
 from pycluster.supervisor.errors import InputError, InvalidChangeError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently, reply_to_dict
-from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.wording import group_by_problem
 lazy from pycluster.node.setting_facts import facts_by_name
 
@@ -80,7 +76,6 @@ def check_change(
     check_user_count(config.settings, after.settings)
     check_combination(after.settings)
     _check_port_entries(directory, after, given)
-    _check_protected_mode(directory, after, given)
     if POLICY_SETTING not in names_of_settings([*given, *filter(is_port_entry, unset)]):
         check_no_new_eviction(config, after)
     if bus_startup_settings(after) != bus_startup_settings(config):
@@ -110,18 +105,6 @@ def check_change(
 def _is_setting(name: str) -> bool:
     """Return whether a name in the cluster map is that of a setting for all nodes."""
     return not (name.startswith(USER_SETTING_PREFIX) or is_port_entry(name))
-
-
-def _check_protected_mode(
-    directory: ClusterDirectory, after: ClusterConfig, given: Mapping[str, str]
-) -> None:
-    """Raise `InputError` if protected mode would make nodes of release 0.9.0 refuse the other hosts."""
-    is_closing = is_protected(given) and after.bus_port and not has_default_password(after.settings)
-    if is_closing and not are_all_upgraded(HostState(directory, after), FIRST_RELEASE):
-        raise InputError(
-            f"{PROTECTED_MODE}: a host of an earlier release would also refuse the other hosts; upgrade and "
-            "start every host first, or set a password"
-        )
 
 
 def _check_port_entries(directory: ClusterDirectory, after: ClusterConfig, given: Mapping[str, str]) -> None:

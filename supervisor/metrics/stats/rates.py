@@ -57,9 +57,8 @@ class Rates:
         hits, misses = delta("keyspace_hits"), delta("keyspace_misses")
         calls = histogram_delta([(before, after)])
         if after.role == "replica":
-            # A node of release 0.9.0 counts only the lookups.
             probes = _calls_of(after, FOLLOWER_PROBE) - _calls_of(before, FOLLOWER_PROBE)
-            ops = max(delta(READS_FIELD) - probes, 0) if READS_FIELD in after.info else hits + misses
+            ops = max(delta(READS_FIELD) - probes, 0)
         else:
             # Without `latency-tracking` there are no per-command histograms.
             ops = sum(calls.values()) if after.histograms else delta("total_commands_processed")

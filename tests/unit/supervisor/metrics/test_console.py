@@ -68,17 +68,12 @@ def test_timeline_point_aggregates_activity_since_the_previous_sample() -> None:
     assert 1 <= (point.p50_us or 0) < (point.p99_us or 0) <= 2
 
 
-@pytest.mark.parametrize(
-    ("fields", "ops_per_s"), [({READS_FIELD: "20"}, 2), ({}, 5)], ids=["current", "0.9.0"]
-)
-def test_reads_at_a_replica_count_but_its_replayed_writes_do_not(
-    fields: dict[str, str], ops_per_s: int
-) -> None:
+def test_reads_at_a_replica_count_but_its_replayed_writes_do_not() -> None:
     replica = node_stats("slave", calls=9_000, hits=50)
-    now = sample_of(CONFIG, node_stats(), attrs.evolve(replica, info={**replica.info, **fields}))
+    now = sample_of(CONFIG, node_stats(), attrs.evolve(replica, info={**replica.info, READS_FIELD: "20"}))
     point = point_between({}, now, 10, unix_s=5)
-    assert (point.ops_per_s, point.hit_share, point.keys) == (ops_per_s, 1, 7)
-    assert f"{ops_per_s} ops/s  100% hits" in build_overview({}, now, 10).headline
+    assert (point.ops_per_s, point.hit_share, point.keys) == (2, 1, 7)
+    assert "2 ops/s  100% hits" in build_overview({}, now, 10).headline
 
 
 def test_timeline_point_is_empty_when_no_primary_responds() -> None:
