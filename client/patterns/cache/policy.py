@@ -45,10 +45,6 @@ class PolicySettings(TypedDict, total=False):
     version: str | int | None
 
 
-# The check of the released names searches a class's `__dict__`, in which a TypedDict does not list its keys.
-for _key, _hint in PolicySettings.__annotations__.items():
-    setattr(PolicySettings, _key, _hint)
-
 EARLY_REFRESH_BETA_DEFAULT: Final = 1.0
 LOAD_TIMEOUT_DEFAULT_S: Final = 10.0
 # Upper bound of -log(x) for the smallest possible random float x.
