@@ -17,8 +17,7 @@ class HeartbeatSample:
         loop_counter: A counter that advances with the node's event loop. It is odd while the node is working.
         command: The last command that started in this iteration of the event loop; empty if none.
         replication_offset: The node's replication offset, in bytes.
-        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier, which a replica must have reached to be up
-            to date.
+        up_to_date_offset: The offset that a replica must have reached to be up to date; see `FinalPosition`.
         is_command_finished: Whether `command` has finished.
     """
 

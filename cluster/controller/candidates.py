@@ -2,7 +2,8 @@
 
 In eventual mode, a replica is eligible for promotion if it has everything that the primary had one second
 before it failed. In the other modes it needs every answered write, and under `appendfsync always` it needs
-the primary's complete stream.
+the primary's complete stream. The primary of a Redis port counts every answered write in its
+`up_to_date_offset`, because it answers only what its AOF has.
 
 Key counts and write times are compared only if a position is unknown, because a node has no files or an
 earlier release wrote them. Even then, a running in-sync replica or the restarted primary outranks any data at
@@ -137,13 +138,15 @@ def collect_candidates(
             if _was_up_to_date(incarnation, data, shard, incarnations, rules, is_host_down)
         )
     end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
-    if end is not None and end.is_persisted and not rules.accepts_loss:
+    if end is not None and not rules.accepts_loss:
         # The primary's files have the data that such a replica may lack.
-        eligible = frozenset(
+        eligible -= {
             each
-            for each in eligible
-            if each.node_id == shard.primary_id or not reported[each].needs_full_sync
-        )
+            for each, data in reported.items()
+            if data.needs_full_sync
+            and (end.is_persisted or data.logs_before_reply)
+            and each.node_id != shard.primary_id
+        }
     barred = frozenset(
         incarnation
         for incarnation, data in reported.items()

@@ -296,19 +296,22 @@ def _primary_saved_more(shard: ShardRecord, candidates: Candidates, incarnations
 def _may_have_newest_files(
     shard: ShardRecord, members: Sequence[MemberRecord], candidates: Candidates
 ) -> bool:
-    """Whether the old primary has not loaded its files, and the candidates have only their own files.
+    """Whether the old primary has not loaded its files, and a promotion could overwrite newer data in them.
 
-    Those files can be of any age, and a full sync from their node would overwrite the primary's files.
+    That is the case if they have every answered write, or if the candidates have only their own files, which
+    can be of any age.
     """
     states = candidates.reported.values()
+    # Only the incarnations that replicated from the old primary are fenced.
+    have_only_files = not any(data.fence_version == shard.entry_version for data in states) and any(
+        data.written_unix_ms is not None and not data.is_memory_only for data in states
+    )
     return (
         shard.holds_data
         and shard.primary_id not in candidates.damaged
         and any(each.node_id == shard.primary_id for each in members)
         and not any(each.node_id == shard.primary_id for each in candidates.reported)
-        # Only the incarnations that replicated from the old primary are fenced.
-        and not any(data.fence_version == shard.entry_version for data in states)
-        and any(data.written_unix_ms is not None and not data.is_memory_only for data in states)
+        and (have_only_files or any(data.logs_before_reply for data in states))
     )
 
 

@@ -7,7 +7,7 @@ from pycluster.cluster.messages.backfills import Backfill
 from pycluster.cluster.messages.delays import NO_DELAYS, Delays
 from pycluster.cluster.messages.local import message_class
 from pycluster.cluster.replication_position import ReplicationPosition
-from pycluster.cluster.shard_mode import ShardMode
+from pycluster.cluster.shard_mode import Consistency, ShardMode
 from pycluster.cluster.slots import SlotRange
 from pycluster.cluster.view import NodeId, ShardId, is_counter, is_hex_id, is_host, is_port
 from pycluster.cluster.wire import LATER, wire_names
@@ -182,6 +182,12 @@ class ReplicationState:
             version=self.data_version, replication_id=self.replication_id, offset=self.offset
         )
 
+    @property
+    def logs_before_reply(self) -> bool:
+        """Whether it belongs to a Redis port whose primary writes to its AOF, if any, before it answers."""
+        is_replicated = self.mode is not None and self.mode.consistency is Consistency.REPLICATED
+        return is_replicated and self.has_persistence
+
 
 @wire_names(
     incarnation="run", replication_id="history", up_to_date_offset="counted_offset", is_persisted="is_kept"
@@ -193,8 +199,8 @@ class FinalPosition:
     Attributes:
         replication_id: The replication id that the offsets refer to; empty if it was never reported.
         offset: The offset at exit.
-        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier. A replica below this offset is not up to
-            date.
+        up_to_date_offset: The offset `IN_SYNC_LAG_MAX_MS` earlier, or the end of the answered writes if their
+            replies waited for the AOF. A replica below this offset is not up to date.
         is_persisted: It shut down cleanly and saved all its data to a file that the next incarnation loads.
         is_copied: The position is from a copy of the cluster directory, whose original may have continued.
     """

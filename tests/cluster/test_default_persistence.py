@@ -1,5 +1,6 @@
 """The persistence of stores and caches if the user has set neither `save` nor `appendonly`."""
 
+import json
 import os
 import shutil
 import signal
@@ -13,6 +14,7 @@ import redis
 from differential.wire import Wire, encode
 from support.command_line import CommandLine
 from support.ports import free_port
+from support.processes import kill_process, suspended
 from support.waiting import wait_until
 
 from pycluster.chaos.disks import fill_disk, mounted_tmpfs
@@ -71,12 +73,25 @@ def test_queue_keeps_its_jobs_in_a_crash_next_to_a_cache(
     port = up("--cache", "128mb", "--redis-port", str(redis_port), nodes=1)
     assert (_persistence(port), _persistence(redis_port)) == (CACHE, STORE)
     broker.rpush("jobs", "a", "b")
-    assert broker.waitaof(1, 0, 0) == [1, 0]
     _crash(command_line)
     for output in (command_line.succeed("up", "--detach"), command_line.succeed("status")):
         assert f"port {port}: cache; a crash of all nodes loses all keys" in output
-        assert f"port {redis_port}: store; a crash of all nodes loses at most the last 2 s" in output
+        assert f"port {redis_port}: store; a crash of all nodes loses nothing, and a power failure" in output
     assert broker.lrange("jobs", 0, -1) == [b"a", b"b"]
+
+
+def test_redis_port_restarts_its_primary_if_the_replica_lacks_an_answered_job(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    broker = redis.Redis(port=(redis_port := free_port()))
+    up("--redis-port", str(redis_port), "--cluster-node-timeout", "20000", nodes=2, replicas=1)
+    nodes = json.loads(command_line.succeed("status", "--json"))["nodes"]
+    primary, replica = sorted((each for each in nodes if each["plain_port"]), key=lambda each: each["role"])
+    with suspended(replica["pid"]):
+        # This is more than the link's socket buffers hold.
+        count = broker.rpush("jobs", *[bytes(1 << 20)] * 32)
+        kill_process(primary["pid"])
+    assert broker.llen("jobs") == count
 
 
 def test_shard_gains_an_aof_as_a_store_and_keeps_it_until_it_is_turned_off(

@@ -158,6 +158,42 @@ def test_stalled_allocation_postpones_only_writes(start, start_on_disk, disk, se
     assert primary.client.mget("script", "transaction") == ["1", "1"]
 
 
+def test_redis_port_answers_a_write_once_the_kernel_has_it(start_on_disk, disk, send):
+    node = start_on_disk()
+    node.client.config_set("consistency-default", "replicated")
+    with disk.stalled("fsync"):
+        popper = send(node, b"BLPOP jobs 0")
+        wait_for_field(node, "blocked_clients")
+        with disk.stalled("write"):
+            pusher = send(node, b"RPUSH jobs one two")
+            wait_for_field(node, "write_stall_ms", 50)
+            assert node.client.lrange("jobs", 0, -1) == ["two"]
+            assert not any(map(has_reply, (popper, pusher)))
+        assert (pusher.frames(1)[0].raw, b"one" in popper.frames(1)[0].raw) == (b":2\r\n", True)
+        node.kill()
+    node.restart()
+    assert node.client.lrange("jobs", 0, -1) == ["two"]
+
+
+def test_redis_port_promoted_after_a_full_sync_answers_once_its_aof_is_complete(
+    start, start_on_disk, disk, send
+):
+    primary, node = start(), start_on_disk()
+    node.client.config_set("consistency-default", "replicated")
+    primary.client.set("synced", 1)
+    with disk.stalled("fsync"):
+        node.replicate_from(primary.port)
+        wait_in_sync(primary, node)
+        node.promote()
+        writer = send(node, b"SET new 1")
+        wait_for_field(node, "write_stall_ms", 50)
+        assert (node.client.get("synced"), has_reply(writer)) == ("1", False)
+    assert writer.frames(1)[0].raw == b"+OK\r\n"
+    node.kill()
+    node.restart()
+    assert sorted(node.client.keys()) == ["new", "synced"]
+
+
 def test_demotion_rejects_postponed_writes_without_the_disk(start_on_disk, disk, send):
     primary = start_on_disk()
     with disk.stalled("fsync", "write"):

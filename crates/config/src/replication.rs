@@ -42,6 +42,9 @@ pub struct ReplicationSettings {
     pub announced: bool,
     pub(crate) announce_port: i64,
     pub consistency: Consistency,
+    /// The node belongs to a Redis port that is a store (`consistency-default replicated`), so it answers a write
+    /// only once the write is in the AOF.
+    pub is_replicated_by_default: bool,
     /// The number of replicas that must acknowledge a write before its reply is sent, and the timeout for
     /// those acknowledgements in milliseconds (0 derives it from the node timeout).
     pub ack_replicas: i64,
@@ -65,6 +68,7 @@ impl Default for ReplicationSettings {
             announced: true,
             announce_port: 0,
             consistency: Consistency::Eventual,
+            is_replicated_by_default: false,
             ack_replicas: 1,
             ack_timeout_ms: 0,
         }

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
+from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING
 from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
 from pycluster.supervisor.monitoring.report.limits import describe_ports
 from pycluster.supervisor.monitoring.report.report import NodeReport
@@ -16,8 +17,11 @@ _LOSS_BY_FSYNC = {
 
 def describe_crash_loss(settings: Mapping[str, str], *, has_aof: bool) -> str:
     """Describe a node by the settings that it was assigned, and by whether it currently has an AOF."""
-    if has_aof:
-        loss = f"loses {_LOSS_BY_FSYNC[settings.get('appendfsync', 'everysec').lower()]} (append-only file)"
+    fsync = settings.get("appendfsync", "everysec").lower()
+    if has_aof and fsync != "always" and CONSISTENCY_DEFAULT_SETTING in settings:
+        loss = f"loses nothing, and a power failure {_LOSS_BY_FSYNC[fsync]} (append-only file)"
+    elif has_aof:
+        loss = f"loses {_LOSS_BY_FSYNC[fsync]} (append-only file)"
     elif settings.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE:
         loss = "loses all keys, and revives no old value (saved only at a clean stop)"
     elif settings.get("save", "").strip() or PERSISTENCE_DEFAULT_SETTING in settings:

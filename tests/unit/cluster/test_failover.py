@@ -7,6 +7,7 @@ from unit.cluster.plans import incarnation_of, planned_cluster_map, run_id
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.messages.incarnations import CleanShutdown
+from pycluster.cluster.shard_mode import Consistency, ShardMode
 
 LONG_MS = 60_000
 
@@ -99,6 +100,22 @@ def test_lagging_replica_is_promoted_if_the_primary_does_not_return_in_time() ->
     assert world.shard().primary == incarnation_of(0)
     world.advance(1)
     assert world.shard().primary == incarnation_of(1)
+
+
+@pytest.mark.parametrize(
+    ("offset", "needs_full_sync", "is_promoted"),
+    [(200, False, True), (199, False, False), (200, True, False)],
+)
+def test_redis_port_waits_for_its_primary_unless_the_replica_has_every_answered_write(
+    offset: int, needs_full_sync: bool, is_promoted: bool
+) -> None:
+    world, mode = served(), ShardMode(consistency=Consistency.REPLICATED)
+    world.exit_node(0, offset=250, counted=200)
+    report_fenced(world, 1, offset, mode=mode, needs_full_sync=needs_full_sync)
+    world.advance(LONG_MS)
+    assert world.shard().primary == incarnation_of(int(is_promoted))
+    world.start(0, run=2, replication_id="a", offset=200, data_version=1, mode=mode)
+    assert world.shard().primary == (incarnation_of(1) if is_promoted else incarnation_of(0, 2))
 
 
 def test_replica_with_only_its_files_waits_for_a_primary_that_does_not_start() -> None:

@@ -55,9 +55,20 @@ pub(super) const TABLE: &[Setting] = &[
     .scope(Scope::Port)
     .tags(&[Tag::Failover, Tag::Uniform]),
     // Not a value of `consistency`, because clients treat each value except `eventual` as acknowledged mode.
-    noop_setting("consistency-default", "eventual", AllowedValues::Keywords(&["eventual", "replicated"]))
-        .read_elsewhere()
-        .hidden(),
+    row(
+        "consistency-default",
+        Kind::Custom {
+            get: |config| {
+                if config.replication.is_replicated_by_default { "replicated" } else { "eventual" }.to_owned()
+            },
+            set: |config, value| {
+                let keyword = parse_keyword(value, &["eventual", "replicated"])?;
+                config.replication.is_replicated_by_default = keyword == "replicated";
+                Ok(())
+            },
+        },
+    )
+    .hidden(),
     integer!("ack-replicas", replication.ack_replicas, 1, 255).tags(&[Tag::Failover, Tag::Uniform]),
     integer!("ack-timeout", replication.ack_timeout_ms, 0, INT_MAX).with_unit("ms"),
     noop_setting("dual-channel-replication-enabled", "no", AllowedValues::Flag),

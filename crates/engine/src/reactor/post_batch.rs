@@ -51,6 +51,7 @@ impl Reactor {
         }
         self.flush_links(core);
         self.close_killed_clients(core);
+        // Replies that wait for the AOF thus follow the stream, and a crash leaves the replicas every answered write.
         self.append_to_aof(core)?;
         if core.keyspace.search.has_waiters || core.keyspace.has_compression_work() {
             self.schedule_early_tick()?;

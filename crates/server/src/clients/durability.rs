@@ -42,7 +42,8 @@ pub struct Durability {
     pub replicas: u8,
     /// An in-sync replica on another host must acknowledge the write, for as long as there is one.
     pub(crate) on_other_host: bool,
-    /// The write must be fsynced to the AOF under `appendfsync always`, and have disk space otherwise.
+    /// The write must be fsynced to the AOF under `appendfsync always`. Otherwise it must be written to
+    /// the AOF at a Redis port, and have disk space elsewhere.
     pub(crate) on_disk: bool,
 }
 

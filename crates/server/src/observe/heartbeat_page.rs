@@ -97,7 +97,10 @@ impl HeartbeatPage {
 
     /// Publishes the offset that a replica must have reached to be up to date.
     pub(crate) fn set_up_to_date_offset(&self, up_to_date_offset: u64) {
-        self.heartbeat().up_to_date_offset.store(up_to_date_offset, Relaxed);
+        let heartbeat = self.heartbeat();
+        // The stream can grow between iterations, and the bus limits this offset to the stream's end.
+        heartbeat.stream_end.store(heartbeat.stream_end.load(Relaxed).max(up_to_date_offset), Relaxed);
+        heartbeat.up_to_date_offset.store(up_to_date_offset, Relaxed);
     }
 
     /// Publishes the id of the command that is starting.

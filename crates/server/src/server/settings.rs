@@ -73,5 +73,6 @@ impl Server {
             self.create_backlog(keyspace);
         }
         self.apply_consistency_setting();
+        self.persistence.aof.replies_await_write = self.config.replication.is_replicated_by_default;
     }
 }

@@ -32,11 +32,11 @@ def _replicated_ports(config: ClusterConfig) -> list[int]:
         ({"maxmemory-policy": "allkeys-lru", "save": ""}, {}, [PORT]),
         ({}, {"maxmemory-policy": "allkeys-lru"}, []),
         ({"consistency": "eventual"}, {}, []),
-        ({"consistency": "acknowledged"}, {}, []),
+        ({"consistency": "acknowledged"}, {}, [PORT]),
         ({}, {"consistency": "eventual"}, []),
     ],
 )
-def test_only_a_redis_port_that_is_a_store_and_has_no_explicit_consistency_is_replicated(
+def test_only_a_redis_port_that_is_a_store_and_is_not_explicitly_eventual_has_the_replicated_default(
     settings: dict[str, str], overrides: dict[str, str], expected: list[int]
 ) -> None:
     assert _replicated_ports(_config(settings, overrides)) == expected

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::fs::{FallocateFlags, fallocate, fstatfs, fstatvfs};
 
 use super::messages::Chunk;
 use super::volume::available_bytes;
@@ -17,6 +17,9 @@ const COALESCE_BYTES_MAX: usize = 64 << 10;
 /// If the file system cannot allocate ahead, this much free space substitutes for an allocation. It covers the
 /// headroom of the other nodes on the volume too.
 const AMPLE_FREE_BYTES: u64 = 256 << 20;
+/// The file systems on which a write into allocated space needs no other space: ext4, XFS and tmpfs. Btrfs and ZFS
+/// accept `fallocate`, but copy on write.
+const RESERVING_FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x0102_1994];
 
 /// The file operations that appending needs. Tests substitute a fake disk.
 pub(super) trait AppendTarget: Send + Sync {
@@ -26,7 +29,8 @@ pub(super) trait AppendTarget: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Truncates the file to `length`.
     fn truncate(&self, length: u64) -> io::Result<()>;
-    /// Allocates disk space for `length` bytes at `offset`, without changing the file's length.
+    /// Allocates disk space for `length` bytes at `offset`, without changing the file's length. Fails unless that
+    /// space is certain to be reserved.
     fn allocate(&self, offset: u64, length: u64) -> io::Result<()>;
     /// Returns the free space of the file's volume.
     fn free_bytes(&self) -> io::Result<u64>;
@@ -46,7 +50,9 @@ impl AppendTarget for File {
     }
 
     fn allocate(&self, offset: u64, length: u64) -> io::Result<()> {
-        Ok(fallocate(self, FallocateFlags::KEEP_SIZE, offset, length)?)
+        fallocate(self, FallocateFlags::KEEP_SIZE, offset, length)?;
+        let is_reserved = RESERVING_FILE_SYSTEMS.contains(&(fstatfs(self)?.f_type as u32));
+        if is_reserved { Ok(()) } else { Err(io::ErrorKind::Unsupported.into()) }
     }
 
     fn free_bytes(&self) -> io::Result<u64> {

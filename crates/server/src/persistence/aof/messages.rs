@@ -147,7 +147,7 @@ pub(super) struct Progress {
     pub synced: AtomicU64,
     /// The stream offset up to which the data is written or has disk space.
     pub allocated: AtomicU64,
-    /// The end of the latest write whose reply waits for `allocated`.
+    /// The end of the latest write whose reply waits for `allocated` or `written`.
     pub awaited: AtomicU64,
     /// Total size of the base and the incremental files.
     pub(crate) size_bytes: AtomicU64,

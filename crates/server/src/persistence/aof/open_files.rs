@@ -291,8 +291,10 @@ impl OpenFiles {
             // The rewrite can end the failure. After another error, `next_job` fails the installation.
             let _ = file.flush(false, &shared.write_latency);
         }
-        let written = self.current().map_or(self.end, |file| file.written().offset);
-        let written_before = self.progress.written.swap(written, Ordering::Relaxed);
+        let written = self.listable_files().map(|file| file.written().offset).min();
+        let written =
+            written.unwrap_or_else(|| self.current().map_or(self.end, |file| file.written().offset));
+        let written_before = self.progress.written.swap(written, Ordering::SeqCst);
         self.keep_headroom(written.saturating_sub(written_before), now_us);
         self.publish_allocation(written_before, shared);
         let size_bytes = self.earlier_files_bytes + self.current().map_or(0, Appender::len);
@@ -345,10 +347,14 @@ impl OpenFiles {
         self.install.is_some() || matches!(self.running, Some(RunningJob::Install(_)))
     }
 
+    /// Returns the files that the manifest may list after a crash.
+    fn listable_files(&self) -> impl Iterator<Item = &Appender> {
+        self.listed.iter().chain(self.rewritten.iter().filter(|_| self.is_installing()))
+    }
+
     /// Returns the stream offset up to which every file that the manifest may list has disk space.
     fn allocated_offset(&self) -> u64 {
-        let files = self.listed.iter().chain(self.rewritten.iter().filter(|_| self.is_installing()));
-        let ends = files.map(|file| {
+        let ends = self.listable_files().map(|file| {
             let annotations_bytes = ANNOTATIONS_BYTES + file.headroom_bytes() / BYTES_PER_CHECKSUM_BYTE;
             file.written().offset + file.headroom_bytes().saturating_sub(annotations_bytes)
         });

@@ -23,15 +23,15 @@ use super::timestamps::Timestamps;
 use crate::replication::{Log, write_command};
 
 /// The stream is batched for at most this long, or up to this size, before the writer thread is woken. There
-/// is no batching if replies wait for the fsync.
+/// is no batching while a reply waits for the writer thread.
 const BATCH_DELAY_US_MAX: u64 = 1_000;
 const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// A position marker is repeated after this many stream bytes, so that a marker can always be found near the
 /// end of the file.
 pub(super) const MARKER_INTERVAL_BYTES: u64 = 16 << 20;
 
-/// A wait for disk space of this duration is no longer explained by the scheduling of the writer thread.
-const SPACE_STALL_US: u64 = 100_000;
+/// A wait for the writer thread of this duration is no longer explained by its scheduling.
+const WRITER_STALL_US: u64 = 100_000;
 
 /// The data thread's handle to the AOF. Only [`Aof::resume`] and [`Aof::drain`] wait for the disk.
 #[derive(Debug, Default)]
@@ -41,6 +41,10 @@ pub struct Aof {
     /// Present while the AOF is enabled.
     progress: Option<Arc<Progress>>,
     fsync: FsyncPolicy,
+    /// Replies to writes wait until the kernel has them, so that they survive the crash of every process.
+    pub(crate) replies_await_write: bool,
+    /// The stream offset at which a full sync made the files obsolete, until a rewrite has replaced them.
+    pub(crate) obsolete_since_offset: Option<u64>,
     /// The stream offset up to which data has been passed to the writer thread.
     submitted_offset: u64,
     /// The stream offset after the latest write of a client.
@@ -121,7 +125,7 @@ impl Aof {
         self.threads()?.send(WriterRequest::Start(Box::new(files), directory));
         (self.fsync, self.submitted_offset, self.awaits_first_rewrite, self.fsync_suspended) =
             (fsync, offset, !has_files, false);
-        self.last_write_end = offset;
+        (self.last_write_end, self.obsolete_since_offset) = (offset, None);
         self.timestamps.begin_file();
         self.progress = Some(progress);
         Ok(())
@@ -153,7 +157,11 @@ impl Aof {
     #[inline]
     pub(crate) fn is_flush_due(&mut self, log: &Log, now_us: u64) -> bool {
         let new_bytes = log.end() - self.submitted_offset;
-        if self.fsync == FsyncPolicy::Always || new_bytes >= BATCH_BYTES_MAX || self.lacks_space(log.end()) {
+        if self.fsync == FsyncPolicy::Always
+            || new_bytes >= BATCH_BYTES_MAX
+            || self.has_unsubmitted_reply()
+            || self.lacks_space(log.end())
+        {
             return true;
         }
         let due = now_us >= self.batch_started_us + BATCH_DELAY_US_MAX;
@@ -174,13 +182,16 @@ impl Aof {
     /// Passes all new stream data to the writer thread.
     #[inline]
     pub(crate) fn flush_to_writer(&mut self, log: &Log) {
+        if self.has_unsubmitted_reply() {
+            self.request_wakeup(self.last_write_end);
+        }
         if self.lacks_space(log.end()) {
             self.flush_until(log, self.last_write_end);
         }
         self.flush_until(log, log.end());
     }
 
-    /// Records a client's write, which ends the stream. Returns true if its reply must wait for disk space.
+    /// Records a client's write, which ends the stream. Returns true if its reply must wait for the writer thread.
     #[inline]
     pub(crate) fn record_write(&mut self, log: &Log) -> bool {
         let previous_end = std::mem::replace(&mut self.last_write_end, log.end());
@@ -188,15 +199,27 @@ impl Aof {
         if lacks_space {
             // A chunk is written completely or not at all, so the writes that have space get their own.
             self.flush_until(log, previous_end);
-            self.progress().inspect(|progress| progress.awaited.store(log.end(), Ordering::SeqCst));
+            self.request_wakeup(log.end());
         }
-        lacks_space
+        lacks_space || self.replies_await_write
+    }
+
+    /// Returns true if a reply waits for a write that the writer thread has not received yet.
+    #[inline]
+    fn has_unsubmitted_reply(&self) -> bool {
+        self.replies_await_write && self.last_write_end > self.submitted_offset
+    }
+
+    /// Makes the writer thread report its progress until it has reached `offset`.
+    fn request_wakeup(&self, offset: u64) {
+        self.progress().inspect(|progress| progress.awaited.store(offset, Ordering::SeqCst));
     }
 
     /// Returns true if replies do not wait for the fsync, and the stream up to `offset` has no disk space yet.
     #[inline]
     pub(crate) fn lacks_space(&self, offset: u64) -> bool {
-        self.fsync != FsyncPolicy::Always && offset > self.durable_offset()
+        self.fsync != FsyncPolicy::Always
+            && self.progress().is_some_and(|progress| offset > progress.allocated.load(Ordering::SeqCst))
     }
 
     fn flush_until(&mut self, log: &Log, end: u64) {
@@ -247,10 +270,12 @@ impl Aof {
         self.is_enabled() && self.threads.as_ref().is_some_and(|threads| threads.shared.is_queue_full())
     }
 
-    /// Returns true if replies have waited for disk space for so long that further writes should not run.
+    /// Returns true if replies have waited for the writer thread for so long that further writes should not run.
     #[inline]
-    pub(crate) fn is_allocation_stalled(&self, now_us: u64) -> bool {
-        self.lacks_space(self.submitted_offset) && self.stall.reply_wait_us(now_us) >= SPACE_STALL_US
+    pub(crate) fn is_writer_stalled(&self, now_us: u64) -> bool {
+        self.fsync != FsyncPolicy::Always
+            && self.submitted_offset > self.durable_offset()
+            && self.stall.reply_wait_us(now_us) >= WRITER_STALL_US
     }
 
     /// Records whether writes are waiting for the disk. A replica's stream never waits for an fsync or for space.
@@ -320,13 +345,23 @@ impl Aof {
         self.is_enabled() && self.fsync == FsyncPolicy::Always
     }
 
-    /// Returns the offset up to which replies may be sent without waiting for an fsync or for disk space.
+    /// Returns true if the reply to every write waits for the writer thread or for an fsync.
+    #[inline]
+    pub(crate) fn defers_write_replies(&self) -> bool {
+        self.is_enabled() && (self.replies_await_write || self.fsync == FsyncPolicy::Always)
+    }
+
+    /// Returns the offset up to which replies may be sent without waiting for an fsync, a write or disk space.
     #[inline]
     pub(crate) fn durable_offset(&self) -> u64 {
-        match self.progress() {
-            None => u64::MAX,
-            Some(_) if self.fsync == FsyncPolicy::Always => self.synced_offset(),
-            Some(progress) => progress.allocated.load(Ordering::SeqCst),
+        let Some(progress) = self.progress() else { return u64::MAX };
+        // Only a rewrite makes the later writes loadable. After a failed one, `status` reports the missing AOF.
+        let is_awaited = |_: &u64| self.replies_await_write && self.rewrites.last_succeeded;
+        match self.obsolete_since_offset.filter(is_awaited) {
+            Some(offset) => offset,
+            None if self.fsync == FsyncPolicy::Always => self.synced_offset(),
+            None if self.replies_await_write => progress.written.load(Ordering::SeqCst),
+            None => progress.allocated.load(Ordering::SeqCst),
         }
     }
 
@@ -375,7 +410,7 @@ impl Aof {
     }
 
     pub(crate) fn finish_first_rewrite(&mut self) {
-        self.awaits_first_rewrite = false;
+        (self.awaits_first_rewrite, self.obsolete_since_offset) = (false, None);
     }
 
     pub(super) fn send(&self, request: WriterRequest) {

@@ -1,4 +1,4 @@
-//! Postpones writes while the AOF's queue is full or its disk space is used up, and reports how slow the disk is.
+//! Postpones writes while the AOF's queue is full or its writer is stalled, and reports how slow the disk is.
 
 use pycluster_protocol::Flags;
 use pycluster_resp::Args;
@@ -21,7 +21,7 @@ impl Server {
         let is_full = self.check_snapshot_queue(keyspace) || self.persistence.aof.is_queue_full();
         let aof = &mut self.persistence.aof;
         aof.update_stall(is_full, !self.replication.is_replica(), self.now.monotonic_us);
-        let is_full = is_full || aof.is_allocation_stalled(self.now.monotonic_us);
+        let is_full = is_full || aof.is_writer_stalled(self.now.monotonic_us);
         let pauses = &mut self.waiting.pauses;
         // A running script cannot wait, and its writes need lazy expiry, which a pause stops.
         if is_full == pauses.writes.contains(WritePause::DISK) || self.scripting.scripts.is_busy() {

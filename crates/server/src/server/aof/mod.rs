@@ -112,8 +112,12 @@ impl Server {
 
     /// Restarts the AOF after a full sync has replaced the keyspace.
     pub(crate) fn resume_aof(&mut self, keyspace: &mut Keyspace) {
-        if self.config.aof.enabled && !self.persistence.aof.is_enabled() && self.enable_aof(keyspace).is_err()
-        {
+        if !self.config.aof.enabled || self.persistence.aof.is_enabled() {
+            return;
+        }
+        if self.enable_aof(keyspace).is_ok() {
+            self.persistence.aof.obsolete_since_offset = Some(self.stream.log.end());
+        } else {
             // The cause has been logged. Keep the setting, and retry as after a failed rewrite.
             self.config.aof.enabled = true;
             self.persistence.aof.rewrites.begin(self.now);

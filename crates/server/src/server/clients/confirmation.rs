@@ -113,14 +113,14 @@ impl Server {
 
     /// Returns whether the replies to a client's writes wait for replicas or for an fsync.
     pub fn defers_write_replies(&self, session: &Session) -> bool {
-        !self.durability_of(session).is_none()
+        !self.durability_of(session).is_none() || self.persistence.aof.defers_write_replies()
     }
 
     /// Returns whether a write would wait for the disk or for another host, before it runs or before its reply.
     #[inline]
     pub fn writes_wait_for_disk(&self) -> bool {
         self.waiting.pauses.writes.contains(WritePause::DISK)
-            || self.persistence.aof.defers_replies()
+            || self.persistence.aof.defers_write_replies()
             || self.writes_wait_for_other_host()
     }
 
@@ -132,7 +132,7 @@ impl Server {
     }
 
     /// Returns whether the reply to the request that has just run would be deferred until an fsync, or until
-    /// its write has disk space.
+    /// its write is in the AOF or has disk space.
     pub fn awaits_fsync(&self, session: &Session) -> bool {
         let is_write = session.revealed_offset == UNASSIGNED_OFFSET && may_have_stored_data(session);
         (is_write || self.persistence.aof.defers_replies())

@@ -171,6 +171,7 @@ impl Server {
         let acknowledged = self.replication.in_sync_offsets(&self.clients);
         let (on_disk, confirmed_subscriptions) =
             (self.persistence.aof.durable_offset(), self.pubsub.announcements.acked_sequence());
+        self.publish_up_to_date_offset(on_disk);
         let reached = ReachedOffsets::new(acknowledged, on_disk, confirmed_subscriptions)
             .with_remote_offset(self.replication.remote_offset(&self.clients))
             .with_last_save_seq(self.persistence.saves.ended_count);

@@ -5,13 +5,23 @@ use crate::server::{Core, Server};
 
 const SECOND_US: u64 = 1_000_000;
 
+impl Server {
+    /// Publishes the offset that a replica needs for an immediate promotion after this process has crashed. If replies
+    /// wait for the AOF, that includes every answered write, so call this before releasing those up to `logged_offset`.
+    pub(crate) fn publish_up_to_date_offset(&self, logged_offset: u64) {
+        let answered = if self.persistence.aof.defers_write_replies() { logged_offset } else { 0 };
+        let offset = self.replication.progress.required_offset().max(answered.min(self.stream.log.end()));
+        self.monitoring.heartbeat.set_up_to_date_offset(offset);
+    }
+}
+
 impl Core {
     /// Runs replication's part of a timer tick.
     pub fn replication_tick(&mut self) {
-        let Server { replication, clients, stream, monitoring, config, now, .. } = &mut self.server;
+        let Server { replication, clients, stream, config, now, .. } = &mut self.server;
         let now_us = now.monotonic_us;
         replication.update_progress(clients, &stream.log, config.hz, now_us);
-        monitoring.heartbeat.set_up_to_date_offset(replication.progress.required_offset());
+        self.server.publish_up_to_date_offset(self.server.persistence.aof.durable_offset());
         if now_us.saturating_sub(self.server.replication.last_second_tick_us) < SECOND_US {
             return;
         }
