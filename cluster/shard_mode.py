@@ -7,8 +7,8 @@ import attrs
 from pycluster.cluster.wire import LATER
 
 CONSISTENCY_DEFAULT_SETTING = "consistency-default"
-"""The hidden setting that is `replicated` at a Redis port that is a store, unless the user has chosen eventual
-mode. Its primary then answers a write only once the write is in the AOF, even on a single host.
+"""The hidden setting that is `replicated` at a Redis port that is a store, unless the user has chosen
+eventual mode. Its primary then answers a write only once the write is in the AOF, even on a single host.
 """
 
 
