@@ -24,7 +24,7 @@ from pycluster.supervisor.directory.bus_state import has_auto_placement
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.monitoring.backfills import wait_for_backfills
+from pycluster.supervisor.monitoring.backfills import wait_for_aof, wait_for_backfills
 from pycluster.supervisor.monitoring.connections.placement_requests import local_client
 from pycluster.supervisor.monitoring.convergence import wait_for_view
 
@@ -105,7 +105,8 @@ def rebalance_command(
 
 
 def _promote(directory: ClusterDirectory, replica: ShardNode) -> None:
-    """Switch over to a replica as soon as it has its primary's search indexes."""
+    """Switch over to a replica as soon as it has a complete AOF and its primary's search indexes."""
+    wait_for_aof(directory, replica.node_id, replica.name)
     wait_for_backfills(
         directory,
         lambda each: each.node_id == replica.node_id and each.is_behind,

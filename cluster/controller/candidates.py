@@ -63,13 +63,14 @@ class Candidates:
             each for each in pool if not any(_precedes(self.reported[each], other) for other in survivors)
         ]
         # On a tie, prefer the previous primary's node, then a node whose data is exact, one that has loaded
-        # its data, one whose search indexes are complete, one with newer settings, and then a fast disk.
+        # its data, one with a complete AOF, complete search indexes, newer settings, and then a fast disk.
         candidates = sorted(
             pool,
             key=lambda each: (
                 each.node_id != shard.primary_id,
                 self.reported[each].needs_full_sync,
                 self.reported[each].is_syncing,
+                self.reported[each].is_aof_incomplete,
                 self.reported[each].backfill is not None,
                 -(self.reported[each].settings_version or 0),
                 self.reported[each].delays.is_disk_slow,
@@ -139,13 +140,15 @@ def collect_candidates(
         )
     end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
     if end is not None and not rules.accepts_loss:
-        # The primary's files have the data that such a replica may lack.
+        # The primary's files have the data that such a replica may lack, or would lose in a crash.
         eligible -= {
             each
             for each, data in reported.items()
-            if data.needs_full_sync
-            and (end.is_persisted or data.logs_before_reply)
-            and each.node_id != shard.primary_id
+            if each.node_id != shard.primary_id
+            and (
+                (data.needs_full_sync and (end.is_persisted or data.logs_before_reply))
+                or (data.is_aof_incomplete and end.is_persisted)
+            )
         }
     barred = frozenset(
         incarnation

@@ -10,6 +10,9 @@ report decides which replicas were up to date; a new coordinator knows that repo
 remaining nodes have only their files, that host is awaited until it returns or an operator gives it up.
 The same applies if they are empty, unless the shard is a cache, which may evict any key.
 
+An AOF from before the shard's current epoch can be of any age: its node may have been promoted before it had
+saved a full sync. The newest data may then be on any member, so the failover waits for all of them.
+
 A node with damaged files is no candidate. It is awaited only if no intact copy can replace it. A repaired
 copy is not intact, because the repair may have cut most of its data.
 """
@@ -194,6 +197,8 @@ class Failover:
         holders = _absent_holders(shard, members, candidates, incarnations, persistence, self._damaged)
         if _may_have_newest_files(shard, members, candidates):
             holders.add(shard.primary_id)
+        if _depends_on_old_aof(shard, candidates):
+            holders |= {each.node_id for each in members} - {each.node_id for each in candidates.reported}
         awaited += (_AwaitedNode(each) for each in holders if each not in lost_nodes)
         # A node outside the in-sync set is promoted only if it has more data than a member of the set or the
         # old primary's files, or if it is empty and the shard has no files to wait for.
@@ -312,6 +317,22 @@ def _may_have_newest_files(
         and any(each.node_id == shard.primary_id for each in members)
         and not any(each.node_id == shard.primary_id for each in candidates.reported)
         and (have_only_files or any(data.logs_before_reply for data in states))
+    )
+
+
+def _depends_on_old_aof(shard: ShardRecord, candidates: Candidates) -> bool:
+    """Whether the best candidate or the restarted primary has an AOF that predates the shard's epoch."""
+    if shard.is_new or not shard.holds_data or not candidates.reported.keys() - candidates.barred:
+        return False
+    best = candidates.best(shard)
+    return any(
+        data.has_aof
+        and data.data_version < shard.config_epoch
+        # A primary that stopped cleanly has saved everything, even if it never learned of the epoch.
+        and not (data.last_stop and data.last_stop.incarnation == shard.primary)
+        for each, data in candidates.reported.items()
+        if (each == best or each.node_id == shard.primary_id)
+        and each not in (shard.primary, *shard.in_sync_set)
     )
 
 

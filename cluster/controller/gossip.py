@@ -202,6 +202,7 @@ class Gossip:
                 is_empty=node_state.is_empty,
                 backfill=node_state.backfill,
                 write_error=node_state.write_error,
+                is_aof_incomplete=node_state.is_aof_incomplete,
                 settings_version=node_state.settings_version,
                 delays=node_state.delays,
             )

@@ -132,6 +132,11 @@ class LocalNodeState:
         return "" if self.data is None else self.data.write_error
 
     @property
+    def is_aof_incomplete(self) -> bool:
+        """Whether the node's AOF awaits its first rewrite."""
+        return self.data is not None and self.data.is_aof_incomplete
+
+    @property
     def settings_version(self) -> int | None:
         """The version of the cluster-wide settings that the node has applied."""
         return None if self.data is None else self.data.settings_version

@@ -1,7 +1,7 @@
 """Decides whether an in-sync replica is ready to be promoted by a planned step.
 
-A ready replica can serve everything that its primary can. A failover after a crash does not wait for
-readiness. A node passes each check for which it reports no data.
+A ready replica can serve everything that its primary can, and would restart with that data. A failover after
+a crash does not wait for readiness. A node passes each check for which it reports no data.
 """
 
 from collections.abc import Iterator
@@ -22,6 +22,8 @@ class Readiness(Protocol):
     @property
     def write_error(self) -> str: ...
     @property
+    def is_aof_incomplete(self) -> bool: ...
+    @property
     def backfill(self) -> Backfill | None: ...
     @property
     def settings_version(self) -> int | None: ...
@@ -31,8 +33,11 @@ def promotion_obstacle(replica: Readiness | None, primary: Readiness | None) -> 
     """Return why `replica` is not ready to take over from `primary`, or None if it is."""
     if replica is None:
         return None
-    if replica.write_error and not (primary and primary.write_error):
-        return Obstacle.REFUSES_WRITES
+    if not (primary and primary.write_error):
+        if replica.write_error:
+            return Obstacle.REFUSES_WRITES
+        if replica.is_aof_incomplete:
+            return Obstacle.INCOMPLETE_AOF
     if backfill := _missing_backfill(replica, primary):
         return Obstacle.INDEXING_STALLED if backfill.is_stalled else Obstacle.INDEXING
     needed_version = (primary and primary.settings_version) or 0

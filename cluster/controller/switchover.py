@@ -49,6 +49,7 @@ class SwitchoverOutcome(enum.Enum):
     LOADING = "the replica is still loading its files"
     INDEXING = Obstacle.INDEXING.value
     INDEXING_STALLED = Obstacle.INDEXING_STALLED.value
+    INCOMPLETE_AOF = Obstacle.INCOMPLETE_AOF.value
     OUTDATED_SETTINGS = Obstacle.OUTDATED_SETTINGS.value
     REFUSES_WRITES = Obstacle.REFUSES_WRITES.value
     SLOW_DISK = "the replica's disk is slow"
@@ -68,6 +69,7 @@ class Switchover:
         target: The node to promote, or None for the first replica that catches up, preferably on
             another host.
         is_forced: If the primary is down, promote the best available replica even if that loses data.
+            Otherwise, promote a replica even if its AOF is incomplete.
         needs_indexes: Unless forced, fail instead of promoting a replica that lacks a search index or the
             settings of the primary. Otherwise such a replica is only the last choice.
         avoids_slow_disks: Fail instead of promoting a replica whose disk is too slow (`is_disk_too_slow`).
@@ -189,7 +191,7 @@ class Switchover:
     def _best_prepared(
         self, replicas: list[IncarnationReport], primary: IncarnationReport
     ) -> list[IncarnationReport]:
-        """Return the replicas that are ready or, if that is allowed, those that at least accept writes."""
+        """Return the replicas that are ready or, if that is allowed, those with a tolerable obstacle."""
         if self.avoids_slow_disks:
             replicas = [each for each in replicas if not is_disk_too_slow(each.data, primary.data)]
         # A replica that refuses writes is ready only if the primary refuses them too.
@@ -198,7 +200,8 @@ class Switchover:
         ready = [each for each, obstacle in obstacles if obstacle is None]
         if ready or (self.needs_indexes and not self.is_forced):
             return ready
-        return [each for each, obstacle in obstacles if obstacle is not Obstacle.REFUSES_WRITES]
+        excluded = (Obstacle.REFUSES_WRITES, None if self.is_forced else Obstacle.INCOMPLETE_AOF)
+        return [each for each, obstacle in obstacles if obstacle not in excluded]
 
     def _expects_candidate(
         self, shard: ShardRecord, members: Sequence[MemberRecord], incarnations: IncarnationTable

@@ -119,6 +119,9 @@ class ReplicationState:
         settings_version: The latest `ClusterSettings.version` that it has applied completely.
         is_memory_only: It has no persistence, and none of its data came from a file.
         has_persistence: It writes snapshots or an AOF. True if not reported.
+        has_aof: Its AOF is enabled.
+        is_aof_incomplete: Its AOF awaits the first rewrite, as after a full sync. A restart would load older
+            data.
         files_settings_version: The latest map version at which persistence is known to have maintained the
             files that it loaded. None for other files, and once it has rejoined its shard.
         obsolete_version, obsolete_offset: The position at which an earlier incarnation began to serve without
@@ -158,6 +161,8 @@ class ReplicationState:
     settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
     is_memory_only: bool = attrs.field(default=False, metadata={LATER: True})
     has_persistence: bool = attrs.field(default=True, metadata={LATER: True})
+    has_aof: bool = attrs.field(default=False, metadata={LATER: True})
+    is_aof_incomplete: bool = attrs.field(default=False, metadata={LATER: True})
     files_settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
     obsolete_version: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})
     obsolete_offset: int = attrs.field(default=0, validator=is_counter, metadata={LATER: True})

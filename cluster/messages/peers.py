@@ -364,6 +364,7 @@ class NodeGossip:
         is_empty: The node has had no copy of its shard's data for the node timeout.
         backfill: The node's incomplete search indexes.
         write_error: The reason why the node would refuse writes as a primary.
+        is_aof_incomplete: The node's AOF awaits its first rewrite.
         settings_version: The version of the cluster-wide settings that the node has applied.
         delays: The node's disk and CPU delays.
     """
@@ -382,6 +383,7 @@ class NodeGossip:
     is_empty: bool = attrs.field(default=False, metadata={LATER: True})
     backfill: Backfill | None = attrs.field(default=None, metadata={LATER: True})
     write_error: str = attrs.field(default="", metadata={LATER: True})
+    is_aof_incomplete: bool = attrs.field(default=False, metadata={LATER: True})
     settings_version: int | None = attrs.field(default=None, metadata={LATER: True})
     delays: Delays = attrs.field(default=NO_DELAYS, metadata={LATER: True})
 

@@ -11,6 +11,7 @@ class Obstacle(enum.Enum):
     """The obstacles, with the most transient first. Nodes compare the values, so they must stay stable."""
 
     INDEXING = "the replica is still building its search indexes"
+    INCOMPLETE_AOF = "the replica is still writing its append-only file"
     OUTDATED_SETTINGS = "the replica has not applied the cluster-wide settings that its primary has"
     INDEXING_STALLED = (
         "the replica has stopped building its search indexes, probably because its memory is full"

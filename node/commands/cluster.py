@@ -3,9 +3,11 @@ and slots.
 """
 
 from collections.abc import Callable, Mapping
+from itertools import count
 from typing import Protocol
 
 import attrs
+import trio
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.topology import NO_VIEW_YET_ERROR
@@ -14,8 +16,10 @@ from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall, Handler, HandlerTable
 from pycluster.node.replies import CommandError, CommandReply, VerbatimString, ok_or_raise
 
-FAILOVER_ATTEMPTS_MAX = 5
-"""How often `CLUSTER FAILOVER` tries while this replica builds a search index. Each try takes a second."""
+FAILOVER_ATTEMPTS_MAX = {SwitchoverOutcome.INDEXING.value: 5, SwitchoverOutcome.INCOMPLETE_AOF.value: 50}
+"""How often `CLUSTER FAILOVER` tries while this replica is not ready. Each try takes a second."""
+FAILOVER_RETRY_DELAY_S = 0.25
+"""Lets the coordinator maintain the in-sync set between two tries."""
 
 
 @attrs.frozen(kw_only=True)
@@ -123,9 +127,9 @@ class ClusterCommands:
         """``CLUSTER FAILOVER [FORCE | TAKEOVER]``: promote this replica.
 
         The reply is sent once the promotion is complete. FORCE promotes the replica even if the primary is
-        down and other replicas may have more data, or if its search indexes are incomplete. TAKEOVER is
-        treated like FORCE, because a single coordinator decides. A restarted primary that waits for another
-        node's data counts as a replica for FORCE.
+        down and other replicas may have more data, or if its AOF or search indexes are incomplete. TAKEOVER
+        is treated like FORCE, because a single coordinator decides. A restarted primary that waits for
+        another node's data counts as a replica for FORCE.
         """
         options = [option.upper() for option in call.arguments]
         is_primary = self._replies.me.role is Role.PRIMARY and (self._cluster_state().serving or not options)
@@ -136,11 +140,12 @@ class ClusterCommands:
             raise CommandError("ERR syntax error")
         if is_primary:
             raise CommandError("ERR You should send CLUSTER FAILOVER to a replica")
-        for _ in range(FAILOVER_ATTEMPTS_MAX):
+        for attempt in count(1):
             problem = await self._request_switchover(promote_self=True, is_forced=bool(options))
-            if problem != SwitchoverOutcome.INDEXING.value:
+            if attempt >= FAILOVER_ATTEMPTS_MAX.get(problem, 1):
                 break
-        else:
+            await trio.sleep(FAILOVER_RETRY_DELAY_S)
+        if problem == SwitchoverOutcome.INDEXING.value:
             raise CommandError(
                 f"ERR {problem}; `pycluster status` shows the progress, and FORCE does not wait"
             )

@@ -30,8 +30,8 @@ SWITCHOVER_TIMEOUT_S = 8.0
 PRIMARY_CHANGE_TIMEOUT_S = 5.0
 """Timeout for a change of primary that is already in progress."""
 REPLICA_SYNC_TIMEOUT_S = 60.0
-"""How long a stopping node keeps serving while a replica syncs or builds its search indexes. The
-supervisor's timeout is longer.
+"""How long a stopping node keeps serving while a replica syncs, writes its AOF or builds its search
+indexes. The supervisor's timeout is longer.
 """
 CATCH_UP_TIMEOUT_S = 2.0
 """How long a replica may take to catch up after it has loaded its files."""
@@ -61,7 +61,8 @@ CLUSTER_STOP_POLLS_MAX = 15
 """How many times to poll for a full stop before concluding that no full stop is in progress."""
 
 
-_PROGRESSING_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.REPLICA_DIFFERS.value, *_PATIENCE_S)
+_UNREADY = (SwitchoverOutcome.INCOMPLETE_AOF.value, *_PATIENCE_S)
+_PROGRESSING_ERRORS = (SwitchoverOutcome.LOADING.value, SwitchoverOutcome.REPLICA_DIFFERS.value, *_UNREADY)
 _TRANSIENT_ERRORS = (SwitchoverOutcome.NO_REPLICA.value, *_PROGRESSING_ERRORS)
 _COORDINATOR_DECISIONS = frozenset(
     outcome.value for outcome in SwitchoverOutcome if outcome is not SwitchoverOutcome.COORDINATOR_REPLACED
@@ -152,7 +153,7 @@ class ShutdownCoordinator:
     async def switch_over(self, *, wait_for_sync: bool) -> str:
         """Switch over to a replica. Return an error message, or an empty string on success.
 
-        With ``wait_for_sync``, the node keeps serving while a replica syncs and builds its search indexes.
+        With ``wait_for_sync``, the node keeps serving while a replica syncs and becomes ready.
         Writes pause once the replica has nearly caught up. After a switchover, this method waits for clients
         to move to the new primary.
         """
@@ -186,7 +187,7 @@ class ShutdownCoordinator:
                     )
                     # Show in INFO what the shutdown is waiting for.
                     self._engine.set_failover_state("waiting-for-sync")
-                await trio.sleep(UNREADY_RETRY_DELAY_S if problem in _PATIENCE_S else RETRY_DELAY_S)
+                await trio.sleep(UNREADY_RETRY_DELAY_S if problem in _UNREADY else RETRY_DELAY_S)
                 await self.wait_for_stable_primary()
                 if self.has_primary and self._engine.replication()["role"] != "primary":
                     break  # the switchover was committed, but its reply was lost

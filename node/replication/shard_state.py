@@ -40,6 +40,7 @@ NO_FAILOVER_SETTING = "cluster-replica-no-failover"
 STREAM_IDLE_TIMEOUT_S = 0.02
 """A replication stream that is idle for this long is considered drained, even without EOF."""
 PROPOSAL_POLL_INTERVAL_S = 0.005
+AOF_POLL_INTERVAL_S = 0.02
 PUBLISHER_PAUSE_TIMEOUT_S = 0.5
 """How long a switchover waits for the other nodes to pause their publishers. One of them may hang."""
 
@@ -101,6 +102,7 @@ class ShardState:
         self._is_stopping = False
         self._directive: NodeDirective | None = None
         self._directive_received = trio.Event()
+        self._incomplete_aof_reported = trio.Event()
         self.reachability = ReachabilityProber()
         self.saver = ShardSaver(engine)
         self.settings_version: int | None = None
@@ -158,6 +160,7 @@ class ShardState:
         is_loading = bool(state.get("is_loading_snapshot"))
         is_syncing, probe = is_loading or state.get("link") == "loading", self.reachability.report
         is_persistent = has_persistence(self._engine)
+        has_aof = self._engine.config_get("appendonly")["appendonly"] == "yes"
         evicts_any_key = is_cache_node(self._engine)
         if self._origin.is_foreign or self.has_damaged_files:
             # The data is incomplete or from another shard, so report no replication position.
@@ -169,11 +172,14 @@ class ShardState:
                 is_syncing=is_syncing,
                 probe=probe,
                 is_memory_only=not is_persistent and not self._engine.dbsize(),
+                has_aof=has_aof,
                 has_damaged_files=self.has_damaged_files,
                 evicts_any_key=evicts_any_key,
                 settings_version=self.settings_version,
             )
         data_version, history, offset, _ = state["place"]
+        if is_aof_incomplete := self._engine.is_aof_base_missing:
+            self._incomplete_aof_reported.set()
         return ReplicationState(
             upstream_run_id=self._primary_run_id if state.get("link") == "up" else None,
             replication_id=history,
@@ -203,6 +209,8 @@ class ShardState:
             save=self.saver.report,
             is_memory_only=not is_persistent and (self._has_synced or self._written_ms is None),
             has_persistence=is_persistent,
+            has_aof=has_aof,
+            is_aof_incomplete=is_aof_incomplete,
             is_live_cache=self._is_live_cache,
             is_repaired=self.is_repaired,
             is_from_shutdown=self.is_from_shutdown,
@@ -321,6 +329,11 @@ class ShardState:
         """Execute directives until cancelled. Start this after the node has loaded its files."""
         self._is_loaded = True
         self.report_state_change()
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(self._watch_aof)
+            tasks.start_soon(self._execute_directives)
+
+    async def _execute_directives(self) -> None:
         while True:
             await self._directive_received.wait()
             self._directive_received = trio.Event()
@@ -362,6 +375,15 @@ class ShardState:
                 else:
                     self._engine.set_switchover_candidate(False)
             self.report_state_change()
+
+    async def _watch_aof(self) -> None:
+        """Report the new state whenever an incomplete AOF has become complete, until cancelled."""
+        while True:
+            await self._incomplete_aof_reported.wait()
+            while self._engine.is_aof_base_missing:  # noqa: ASYNC110 - the engine has no event for this
+                await trio.sleep(AOF_POLL_INTERVAL_S)
+            self._incomplete_aof_reported = trio.Event()
+            self._notify_changed()
 
     def _compare_with_primary(self, fence: NodeDirective) -> None:
         """Require a full sync if the paused primary has another number of keys at the same offset."""

@@ -94,7 +94,7 @@ def assess_loss(
         survivors = {each.node_id: each for each in surviving_members(cluster_map, shard, lost)}
         in_sync_count = sum(each.node_id in survivors for each in shard.in_sync_set)
         primary = survivors.get(shard.primary_id)
-        if primary is not None and in_sync_count < len(shard.in_sync_set):
+        if primary is not None and len(survivors) < len(cluster_map.members_by_shard[shard.shard_id]):
             is_down = cluster_map.hosts_by_id[primary.host_id].is_fenced
             if not is_down and query(primary).run_id not in ("", shard.primary_run_id):
                 # The primary has restarted, so a lost replica may have had the only complete copy.

@@ -13,6 +13,7 @@ from pycluster.cluster.map.replacement import (
     replaced_hosts,
     shards_without_failover,
 )
+from pycluster.cluster.messages.readiness import Obstacle
 from pycluster.cluster.view import Health, NodeId, NodeRecord, Role, ShardId
 from pycluster.runtime import clock
 from pycluster.supervisor.diagnostics.hosts import lease_problem
@@ -29,7 +30,7 @@ class Readiness:
 
     def __init__(self) -> None:
         self._lock = trio.Lock()
-        self._problems: Sequence[str] = ()
+        self._problems: Sequence[str] = ("not checked yet",)
         self._checked_ms = -CACHE_TTL_MS
         self.has_lost_shard = False
         """Whether the latest check found `orphaned_replicas`."""
@@ -38,14 +39,14 @@ class Readiness:
         """Return the reasons why the host is not ready. Raises `SupervisorError` if a file is unreadable."""
         async with self._lock:
             if self._checked_ms + CACHE_TTL_MS <= clock.monotonic_ms():
-                self._problems = await trio.to_thread.run_sync(_check, host)
+                self._problems = await trio.to_thread.run_sync(_check, host, not self._problems)
                 state = await trio.to_thread.run_sync(lambda: host.saved)
                 self.has_lost_shard = bool(state and orphaned_replicas(state.committed_map, state.host_id))
                 self._checked_ms = clock.monotonic_ms()
             return self._problems
 
 
-def _check(host: HostState) -> list[str]:
+def _check(host: HostState, was_ready: bool) -> list[str]:
     with translate_file_errors(f"cannot read {host.directory.path}"):
         if isolation := lease_problem(host.directory):
             return [isolation]
@@ -61,6 +62,9 @@ def _check(host: HostState) -> list[str]:
     # All hosts build a new index at the same time, and must not become unready together.
     new_indexes = {each.node_id for each in bus.backfills if not each.backfill.is_rebuild}
     unready = {each.node_id: each.obstacle for each in bus.unready if each.node_id not in new_indexes}
+    if was_ready:
+        # Likewise when the AOF is turned on. A full sync makes the host unready before the new AOF begins.
+        unready = {key: each for key, each in unready.items() if each != Obstacle.INCOMPLETE_AOF.value}
     unserved = [f"the proxy does not serve port {port}" for port in host.unserved_proxy_ports]
     orphans = orphaned_replicas(state.committed_map, state.host_id)
     return [

@@ -1,4 +1,4 @@
-"""Waits for nodes to build their search indexes and be ready for promotion, on behalf of planned steps."""
+"""Waits for nodes to build their search indexes and complete their AOF, on behalf of planned steps."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -6,6 +6,9 @@ from math import inf
 
 from pycluster.cluster.messages.backfills import NodeBackfill
 from pycluster.cluster.messages.local import BusStatus, BusStatusRequest
+from pycluster.cluster.messages.readiness import Obstacle
+from pycluster.cluster.view import NodeId
+from pycluster.runtime.polling import poll
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.connections.bus_watchdog import try_query_bus
@@ -14,6 +17,7 @@ from pycluster.supervisor.wording import join_truncated
 BUS_TIMEOUT_S = 5.0
 POLL_INTERVAL_S = 0.2
 NOTIFY_INTERVAL_S = 2.0
+AOF_TIMEOUT_S = 600
 
 Selector = Callable[[NodeBackfill], bool]
 
@@ -36,6 +40,22 @@ def wait_for_backfills(directory: ClusterDirectory, selects: Selector, notify: C
         check_progress(backfills)
         notes.show(backfills)
         time.sleep(POLL_INTERVAL_S)
+
+
+def wait_for_aof(directory: ClusterDirectory, node_id: NodeId, name: str) -> None:
+    """Block until no incomplete AOF prevents a replica's promotion. Raises `StartError` on a timeout."""
+    for _ in poll(AOF_TIMEOUT_S, POLL_INTERVAL_S):
+        unready = status.unready if (status := query_status(directory)) else ()
+        if not any(
+            (each.node_id, each.obstacle) == (node_id, Obstacle.INCOMPLETE_AOF.value) for each in unready
+        ):
+            return
+    raise StartError(describe_slow_aof(name))
+
+
+def describe_slow_aof(name: str) -> str:
+    """Return the error for a replica whose AOF is still incomplete after `AOF_TIMEOUT_S`."""
+    return f"the replica {name} has not completed its AOF in {AOF_TIMEOUT_S} s; check its disk, and try again"
 
 
 def check_progress(backfills: Sequence[NodeBackfill]) -> None:

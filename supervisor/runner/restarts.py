@@ -16,7 +16,13 @@ from pycluster.supervisor.configuration.cluster_config import NodePlan
 from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.errors import InputError, StartError, SupervisorError
 from pycluster.supervisor.hints import format_command
-from pycluster.supervisor.monitoring.backfills import ProgressNotes, check_progress, query_status
+from pycluster.supervisor.monitoring.backfills import (
+    AOF_TIMEOUT_S,
+    ProgressNotes,
+    check_progress,
+    describe_slow_aof,
+    query_status,
+)
 from pycluster.supervisor.monitoring.convergence import has_quorum
 from pycluster.supervisor.monitoring.host import HostState
 from pycluster.supervisor.monitoring.report.redundancy import (
@@ -76,9 +82,8 @@ class NodeRestarter:
         Raises:
             InputError: there is no such node.
             StartError: the node keeps serving because it cannot save data that no other node has or because
-                a replica lacks a setting or has stopped building its search indexes, a required quorum is
-                missing, the disk has stalled, the node does not come back, or its shard waits for the repair
-                or the start of another node.
+                no replica becomes ready, a required quorum is missing, the disk has stalled, the node does
+                not come back, or its shard waits for the repair or the start of another node.
         """
         node = self._tree.config.find_node(name)
         process_at_request = self._child_of(node).identity
@@ -253,7 +258,7 @@ class NodeRestarter:
             log.warning("restarting %s without waiting any longer for %s", node.name, join_truncated(lagging))
 
     async def _wait_until_promotable(self, node: NodePlan) -> bool:
-        """Wait until a replica has the indexes and settings to take over. Return whether a wait was needed.
+        """Wait until a replica has the AOF, indexes and settings to take over. Return whether it waited.
 
         If the replicas only refuse writes, the node does not switch over, and restarts from its files.
         """
@@ -263,20 +268,20 @@ class NodeRestarter:
             status = await trio.to_thread.run_sync(query_status, self._tree.directory, abandon_on_cancel=True)
             if status is None:
                 return has_waited
-            outdated = [
-                each.name
-                for each in status.unready
-                if each.awaited_by == node_id and each.obstacle == Obstacle.OUTDATED_SETTINGS.value
-            ]
+            unready = {each.obstacle: each.name for each in status.unready if each.awaited_by == node_id}
+            waited_ms = clock.monotonic_ms() - last_progress_ms
             if backfills := [each for each in status.backfills if each.awaited_by == node_id]:
                 check_progress(backfills)
                 notes.show(backfills)
                 last_progress_ms = clock.monotonic_ms()
-            elif not outdated:
+            elif writing := unready.get(Obstacle.INCOMPLETE_AOF.value):
+                if waited_ms >= AOF_TIMEOUT_S * 1_000:
+                    raise StartError(f"{node.name} was not restarted, because {describe_slow_aof(writing)}")
+            elif not (outdated := unready.get(Obstacle.OUTDATED_SETTINGS.value)):
                 return has_waited
-            elif clock.monotonic_ms() - last_progress_ms >= STALL_TIMEOUT_MS:
+            elif waited_ms >= STALL_TIMEOUT_MS:
                 raise StartError(
-                    f"{node.name} was not restarted, because its replica {outdated[0]} has not applied the "
+                    f"{node.name} was not restarted, because its replica {outdated} has not applied the "
                     "cluster-wide settings; `status` shows why, and `restart --force` does not wait"
                 )
             has_waited = True

@@ -32,6 +32,7 @@ def main() -> int:
         only=options.only,
         is_auto_placement=options.auto_placement,
         is_replicated=options.replicated,
+        has_aof=options.aof,
     )
     runs = violations = 0
     deadline = time.monotonic() + options.seconds
@@ -94,6 +95,7 @@ def _parse_options() -> argparse.Namespace:
         help="use acknowledged mode: replicas that must acknowledge a write",
     )
     parser.add_argument("--replicated", action="store_true", help="use replicated mode")
+    parser.add_argument("--aof", action="store_true", help="give the nodes an AOF instead of snapshots")
     parser.add_argument(
         "--only",
         type=_fault_kinds,

@@ -78,11 +78,18 @@ class DataFaults:
 
         return undo
 
+    def delay_rewrite(self, node_id: NodeId, rng: random.Random) -> None:
+        """Give a node so much data that each rewrite of its AOF takes many seconds."""
+        if self._world.aof is not None:
+            self._world.aof.rewrite_ms[node_id] = rng.uniform(2_000, 30_000)
+
     def reset_speed(self, node_ids: list[NodeId]) -> None:
-        """Restore the normal loading and sync speed of these nodes."""
+        """Restore the normal loading, sync and rewrite speed of these nodes."""
         for node_id in node_ids:
             self._world.load_ms.pop(node_id, None)
             self._world.sync_ms.pop(node_id, None)
+            if self._world.aof is not None:
+                self._world.aof.rewrite_ms.pop(node_id, None)
         for process in self._world.live_processes():
             if process.incarnation.node_id in node_ids:
                 process.full_sync = ("", 0.0)

@@ -4,6 +4,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import attrs
+from simulation.aof_scenarios import (
+    crash_during_host_maintenance,
+    promoted_replica_restarts_from_old_files,
+    stopped_primary_waits_for_the_aof,
+    switchover_waits_for_the_aof,
+)
 from simulation.bus_restart_scenarios import (
     bus_dies_with_primary_of_lagging_replica,
     bus_restarts_while_primary_loads,
@@ -101,6 +107,16 @@ def _ignore_no_failover(*args: Any) -> candidates.Candidates:
     return attrs.evolve(candidates.collect_candidates(*args), barred=frozenset())
 
 
+_replication_state = SimulatedNode.replication_state
+
+
+def _hide_incomplete_aof(process: SimulatedNode) -> ReplicationState | None:
+    data = _replication_state(process)
+    return data and attrs.evolve(data, is_aof_incomplete=False)
+
+
+_HIDES_INCOMPLETE_AOF = (SimulatedNode, "replication_state", _hide_incomplete_aof)
+_TRUSTS_OLD_AOF = (failover, "_depends_on_old_aof", lambda *_args: False)
 _original_was_up_to_date = candidates._was_up_to_date
 _original_handle_time = HostReporter.handle_time
 
@@ -225,5 +241,25 @@ DATA_MUTANTS = (
         name="empty replica of a queue is promoted",
         patches=((failover, "_absent_holders", lambda *_args: set()),),
         caught_by=empty_replica_waits_for_partitioned_primary,
+    ),
+    Mutant(
+        name="switchover does not wait for the AOF",
+        patches=(_HIDES_INCOMPLETE_AOF,),
+        caught_by=switchover_waits_for_the_aof,
+    ),
+    Mutant(
+        name="failover after a clean stop does not wait for the AOF",
+        patches=(_HIDES_INCOMPLETE_AOF,),
+        caught_by=stopped_primary_waits_for_the_aof,
+    ),
+    Mutant(
+        name="AOF from before the epoch is promoted without the other members",
+        patches=(_TRUSTS_OLD_AOF,),
+        caught_by=promoted_replica_restarts_from_old_files,
+    ),
+    Mutant(
+        name="files are assumed to be as new as the memory",
+        patches=(_HIDES_INCOMPLETE_AOF, _TRUSTS_OLD_AOF),
+        caught_by=crash_during_host_maintenance,
     ),
 )

@@ -344,9 +344,7 @@ def _wait_for_new_primary(world: World, old_primary: SimulatedNode) -> Simulated
 
 def _cut_power(world: World, host_ids: list[str]) -> None:
     for host_id in host_ids:
-        world.hosts[host_id].core = None
-        for process in world.live_processes(host_id):
-            world.kill(process.incarnation, restart=False)
+        world.cut_power(host_id)
 
 
 def _restore_power(world: World) -> None:

@@ -63,6 +63,10 @@ class FaultInjector:
                 operator.change_voters,
                 hosts.restore_host,
             ]
+        if world.aof is not None:
+            # A restored disk has old files that no rule can recognize.
+            self._kinds = [kind for kind in self._kinds if kind != hosts.restore_host]
+            self._kinds += [self._nodes.delay_rewrite, self._nodes.delay_rewrite, hosts.crash_all_hosts]
         if only:
             sources = (self._nodes, hosts, self._latency, operator)
             self._kinds = [

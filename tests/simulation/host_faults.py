@@ -52,6 +52,12 @@ class HostFaults(TemporaryFaults):
         self._crash(rng, host, lambda: None)
         return f"crash host {host.host_id[-2:]}"
 
+    def crash_all_hosts(self, rng: random.Random) -> str:
+        """Cut the power of all hosts, which boot again in any order."""
+        for host in self.world.hosts.values():
+            self._crash(rng, host, lambda: None)
+        return "crash all hosts"
+
     def restore_host(self, rng: random.Random) -> str:
         """Crash a host and restore its disk from a backup."""
         host = self._pick_host(rng)
@@ -127,9 +133,7 @@ class HostFaults(TemporaryFaults):
             host.start()
 
     def _crash(self, rng: random.Random, host: SimulatedHost, before_boot: Callable[[], None]) -> None:
-        host.core = None
-        for process in self.world.live_processes(host.host_id):
-            self.world.kill(process.incarnation, restart=False)
+        self.world.cut_power(host.host_id)
 
         def boot() -> None:
             before_boot()

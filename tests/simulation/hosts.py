@@ -161,7 +161,7 @@ class SimulatedHost:
                 self.core.nodes.update_stats(process.incarnation.node_id, _stats_of(process))
 
     def handle_loaded(self, process: SimulatedNode) -> None:
-        """Report that a node has finished loading its files."""
+        """Report that a node has finished loading its files, or has completed its AOF."""
         if process.is_alive:
             self.deliver_state(process)
             self.run_core()

@@ -69,6 +69,12 @@ class NodeFaults(TemporaryFaults):
         self.undo_later(rng, self.data.delay(node_id, rng), 2 * FAULT_DURATION_MAX_MS)
         return f"slow down loading on {node_id[-2:]}"
 
+    def delay_rewrite(self, rng: random.Random) -> str:
+        """Slow down the AOF rewrites of a node until the faults end."""
+        node_id = rng.choice(sorted(self.world.members))
+        self.data.delay_rewrite(node_id, rng)
+        return f"slow down rewrites on {node_id[-2:]}"
+
     def refuse_writes(self, rng: random.Random) -> str:
         """Make a node reject writes because it cannot save."""
         process = _pick(rng, self.world.live_processes())

@@ -49,6 +49,7 @@ class SimulatedNode:
         proposal_offset: The length of its log at that time.
         granted_offset: The length of its log up to which it would have granted locks, as a primary.
         is_stopping: Whether it is a replica that is shutting down.
+        rewrite_ends_at: The earliest end of the rewrite that follows a full sync; None if there is none.
     """
 
     world: World
@@ -75,6 +76,7 @@ class SimulatedNode:
     proposal_offset: int = 0
     granted_offset: int = 0
     is_stopping: bool = False
+    rewrite_ends_at: float | None = None
     acked: dict[str, int] = attrs.field(factory=dict)
     confirmed_offset: int = 0
     paused_at: float = 0.0
@@ -148,6 +150,7 @@ class SimulatedNode:
         entry_version = 0 if shard is None else shard.entry_version
         if self.has_foreign_data:
             return ReplicationState(
+                has_aof=self.world.aof is not None,
                 mode=self.world.mode,
                 fence_version=self.fence_version,
                 pause_version=self.pause_version,
@@ -177,6 +180,8 @@ class SimulatedNode:
             no_failover=self.no_failover,
             probe=self.probe,
             has_persistence=self.world.has_persistence,
+            has_aof=self.world.aof is not None,
+            is_aof_incomplete=self.is_aof_incomplete,
             is_memory_only=not self.world.has_persistence and (self.has_replicated or not self.log),
             evicts_any_key=self.world.evicts_any_key,
             mode=self.world.mode,
@@ -196,6 +201,11 @@ class SimulatedNode:
         acknowledgement of an earlier write does not stop a failover that the probe has started.
         """
         return self.confirmed_offset <= self.unreachable_offset
+
+    @property
+    def is_aof_incomplete(self) -> bool:
+        """Whether its files still have the data from before its last full sync."""
+        return self.rewrite_ends_at is not None
 
     @property
     def is_loading(self) -> bool:

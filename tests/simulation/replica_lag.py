@@ -1,9 +1,10 @@
 """Replica lag as a primary tracks it, and the limit on how much data a failover may lose."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import attrs
+from simulation.aof import FSYNC_MS
 from simulation.exports import LogEntry
 from simulation.slot_writers import InvariantViolationError
 
@@ -68,6 +69,9 @@ class RollbackCheck:
 
     Unacknowledged writes are exempt if the replicas could not reach the old primary, or if an in-sync replica
     replaces it in acknowledged mode. Such a replica is promoted at once, and no client has seen those writes.
+
+    With an AOF, the files of every member count, even on a host that is down. A power cut may then cost one
+    more fsync interval.
     """
 
     world: World
@@ -91,12 +95,35 @@ class RollbackCheck:
         if before is not None and not self.world.hosts[before.host_id].is_unimpaired_since(last):
             # The primary may have written for the rest of its lease after its last report.
             age_ms += LEASE_DURATION_MS
-        while length > 0 and self._write_time(log, length) > last - age_ms:
+        self._compare(primary, log, length, last - age_ms, self.available_logs(shard_id, exclude=primary))
+        if self.world.aof is not None and shard_id not in self.world.invariants.forced_shards:
+            self._compare(primary, log, length, last - age_ms - FSYNC_MS, self._saved_logs(shard_id))
+
+    def _saved_logs(self, shard_id: ShardId) -> Iterator[Sequence[LogEntry]]:
+        """Yield the logs in the files of the shard's members, except on hosts that were given up."""
+        world = self.world
+        for member in world.invariants.newest.members_by_shard.get(shard_id, ()):
+            files = world.files.get(member.node_id)
+            if files and files.shard_id == shard_id and not world.hosts[member.host_id].is_destroyed:
+                yield files.log
+
+    def _compare(
+        self,
+        primary: SimulatedNode,
+        log: list[LogEntry],
+        length: int,
+        until: float,
+        others: Iterable[Sequence[LogEntry]],
+    ) -> None:
+        """Check that none of `others` has more than `primary` of the writes in `log[:length]` up to the time
+        `until`.
+        """
+        while length > 0 and self._write_time(log, length) > until:
             length -= 1
         common_length = _common_prefix_length(primary.log, log, length)
         if common_length == length:
             return
-        for other in self.available_logs(shard_id, exclude=primary):
+        for other in others:
             if _common_prefix_length(other, log, length) > common_length:
                 raise InvariantViolationError(
                     f"S5: {primary.incarnation.run_id[-3:]} became primary without old writes that "

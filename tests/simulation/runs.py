@@ -53,6 +53,7 @@ class Plan:
         only: The fault kinds to choose from, by their names in `KINDS`. Empty means all.
         is_auto_placement: Whether placement is automatic, with hosts and zones that join, drain and are lost.
         is_replicated: Whether the shards are in replicated mode. They have two replicas from nine nodes on.
+        has_aof: Whether the nodes have an AOF instead of snapshots.
     """
 
     seed: int
@@ -67,6 +68,7 @@ class Plan:
     only: tuple[str, ...] = ()
     is_auto_placement: bool = False
     is_replicated: bool = False
+    has_aof: bool = False
 
     @property
     def command(self) -> str:
@@ -78,6 +80,8 @@ class Plan:
             options += f" --copies {self.ack_replicas}"
         if self.is_replicated:
             options += " --replicated"
+        if self.has_aof:
+            options += " --aof"
         if self.node_timeout_ms != NODE_TIMEOUT_MS:
             options += f" --node-timeout {self.node_timeout_ms}"
         if self.is_auto_placement:
@@ -168,6 +172,7 @@ def run_plan(plan: Plan) -> Run:
         pace=max(plan.pace, PLACEMENT_PACE) if plan.is_auto_placement else plan.pace,
         node_timeout_ms=plan.node_timeout_ms,
         is_replicated=plan.is_replicated,
+        has_aof=plan.has_aof,
     )
     run = Run(plan, world)
     run.execute()

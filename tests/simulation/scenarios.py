@@ -4,6 +4,15 @@ if it fails.
 
 from collections.abc import Callable
 
+from simulation.aof_scenarios import (
+    crash_during_host_maintenance,
+    failed_disk_does_not_wait_for_the_aof,
+    old_files_are_promoted_by_force,
+    power_cut_does_not_wait_for_a_former_primary,
+    promoted_replica_restarts_from_old_files,
+    stopped_primary_waits_for_the_aof,
+    switchover_waits_for_the_aof,
+)
 from simulation.bus_restart_scenarios import (
     bus_dies_with_primary_of_lagging_replica,
     bus_restarts_while_last_replica_hangs,
@@ -115,4 +124,11 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     empty_primary_waits_for_partitioned_replica,
     empty_replica_is_promoted_by_force,
     empty_replica_waits_for_partitioned_primary,
+    crash_during_host_maintenance,
+    switchover_waits_for_the_aof,
+    stopped_primary_waits_for_the_aof,
+    failed_disk_does_not_wait_for_the_aof,
+    promoted_replica_restarts_from_old_files,
+    old_files_are_promoted_by_force,
+    power_cut_does_not_wait_for_a_former_primary,
 )

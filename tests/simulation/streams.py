@@ -3,6 +3,7 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
+from simulation.aof import BACKLOG_LENGTH
 from simulation.processes import SimulatedNode
 
 from pycluster.cluster.messages.incarnations import ProbeReport
@@ -81,7 +82,9 @@ class ReplicationStreams:
         """Whether the replica can continue from the primary's stream. Without a common history, it needs a
         full sync first.
         """
-        if process.replication_id and primary.log[: len(process.log)] == process.log:
+        aof = self._world.aof
+        is_in_backlog = aof is None or len(primary.log) - len(process.log) <= BACKLOG_LENGTH
+        if process.replication_id and is_in_backlog and primary.log[: len(process.log)] == process.log:
             return True
         now, (run_id, until) = self._world.timeline.now, process.full_sync
         if run_id != primary.incarnation.run_id:
@@ -97,6 +100,8 @@ class ReplicationStreams:
             primary.data_version,
             ("", 0.0),
         )
+        if aof is not None:
+            aof.begin_rewrite(process)
         return True
 
     def drain(self, process: SimulatedNode) -> None:

@@ -27,11 +27,15 @@ PLANS = [
     Plan(seed=0, hosts=2, nodes=9, is_replicated=True),
     Plan(seed=0, hosts=3, is_replicated=True),
     Plan(seed=0, hosts=5, nodes=9, is_replicated=True),
+    Plan(seed=0, hosts=1, has_aof=True),
+    Plan(seed=0, hosts=3, has_aof=True),
+    Plan(seed=0, hosts=5, nodes=9, is_replicated=True, has_aof=True),
 ]
 
 
 def plan_id(plan: Plan) -> str:
-    return f"{plan.hosts}-hosts-{'replicated' if plan.is_replicated else f'{plan.ack_replicas}-acks'}"
+    mode = "replicated" if plan.is_replicated else f"{plan.ack_replicas}-acks"
+    return f"{plan.hosts}-hosts-{mode}{'-aof' if plan.has_aof else ''}"
 
 
 @pytest.mark.gate_cases("1-hosts-0-acks", "3-hosts-1-acks", "3-hosts-replicated", "5-hosts-2-acks")

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 
 import attrs
+from simulation.aof import AppendOnlyFiles
 from simulation.cluster_maps import identifier, new_cluster_map
 from simulation.exports import Exports, LogEntry
 from simulation.hosts import SimulatedHost
@@ -53,6 +54,7 @@ class World:
         node_timeout_ms: How long a process or host may be unresponsive before it is considered failed.
         fsync_always: Whether every write is on disk before its reply.
         has_persistence: Whether nodes save periodically.
+        has_aof: Whether nodes have an AOF instead of snapshots.
         evicts_any_key: Whether the shards are caches, which may continue empty.
         is_replicated: Whether the nodes have `consistency replicated`.
     """
@@ -70,6 +72,7 @@ class World:
         node_timeout_ms: int = NODE_TIMEOUT_MS,
         fsync_always: bool = False,
         has_persistence: bool = True,
+        has_aof: bool = False,
         evicts_any_key: bool = False,
         is_replicated: bool = False,
     ) -> None:
@@ -91,6 +94,7 @@ class World:
         self.dropped_messages: set[tuple[HostId, type]] = set()
         """Pairs of a receiving host and a message type that is dropped on the way to it."""
         self.files: dict[NodeId, DataFiles] = {}
+        self.aof = AppendOnlyFiles(self) if has_aof else None
         self.is_idle = False
         """While true, clients do not write."""
         self.reports_memory = False
@@ -164,7 +168,7 @@ class World:
     def _save_files(self) -> None:
         """Save the files of a random node, and schedule the next save."""
         processes = self.live_processes()
-        if processes and self.has_persistence:
+        if processes and self.has_persistence and self.aof is None:
             process = self.rng.choice(processes)
             if process.is_running:
                 self.save_files(process)
@@ -182,9 +186,9 @@ class World:
             self.start_node(member.node_id)
 
     def save_files(self, process: SimulatedNode) -> None:
-        """Save a node's current log to its files."""
+        """Save a node's current log to its files, unless its new AOF is incomplete."""
         now_ms = int(self.timeline.now)
-        if process.shard is not None and not process.has_foreign_data:
+        if process.shard is not None and not process.has_foreign_data and not process.is_aof_incomplete:
             shard_id = process.shard.shard_id
             # A replica in a full sync saves its old data, although the file gets a new timestamp.
             self.files[process.incarnation.node_id] = DataFiles(
@@ -221,7 +225,13 @@ class World:
         self.timeline.after(1, partial(host.deliver_hello, process))
         return process
 
-    def kill(self, incarnation: Incarnation, *, restart: bool = True) -> None:
+    def cut_power(self, host_id: HostId) -> None:
+        """Stop a host's bus and nodes, and lose what they have not fsynced."""
+        self.hosts[host_id].core = None
+        for process in self.live_processes(host_id):
+            self.kill(process.incarnation, restart=False, is_power_cut=True)
+
+    def kill(self, incarnation: Incarnation, *, restart: bool = True, is_power_cut: bool = False) -> None:
         """Kill a process. Its bus observes the exit and, if `restart` is true, the supervisor starts a new
         one.
         """
@@ -230,6 +240,8 @@ class World:
             return
         if self.rules.fsync_always and not process.is_loading:
             self._save_fsynced_writes(process)
+        elif self.aof is not None and not (is_power_cut or process.is_loading):
+            self.save_files(process)
         process.is_alive = process.is_primary = False
         del self._live[process.host_id][incarnation]
         host = self.hosts[process.host_id]
@@ -264,6 +276,8 @@ class World:
             self.timeline.after(20, partial(self._shut_down, process, switchover))
             return
         host = self.hosts[process.host_id]
+        # A stopping node completes its AOF.
+        process.rewrite_ends_at = None
         if process.may_write and host.core is not None:
             process.is_shutting_down = True
             self.save_files(process)

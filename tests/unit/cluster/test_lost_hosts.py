@@ -84,6 +84,16 @@ def test_empty_primary_has_lost_data_only_if_it_restarted(*, has_restarted: bool
     assert (shard in loss.emptied) is has_restarted
 
 
+def test_restarted_primary_may_lack_the_data_of_a_lost_replica_that_was_out_of_sync() -> None:
+    cluster_map = two_host_cluster_map()
+    shard, *others = cluster_map.shards
+    replica_host = cluster_map.members_by_id[shard.in_sync_set[0].node_id].host_id
+    shard = attrs.evolve(shard, in_sync_set=())
+    cluster_map = attrs.evolve(cluster_map, shards=(shard, *others))
+    state = Survivor(run_id="f" * 40, has_keys=True)
+    assert shard in assess_loss(cluster_map, {replica_host}, ack_replicas=0, query=lambda _: state).outdated
+
+
 def test_unresponsive_replica_is_not_assumed_to_be_in_sync() -> None:
     state = Survivor(problem="no reply")
     with pytest.raises(SupervisorError, match="no reply"):

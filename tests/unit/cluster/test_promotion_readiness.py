@@ -65,6 +65,8 @@ def test_switchover_fails_without_pausing_writes_if_the_replica_lacks_an_index(b
     [
         ({"settings_version": 5}, {"settings_version": 4}, SwitchoverOutcome.OUTDATED_SETTINGS),
         ({}, {"write_error": "disk full"}, SwitchoverOutcome.REFUSES_WRITES),
+        ({}, {"is_aof_incomplete": True}, SwitchoverOutcome.INCOMPLETE_AOF),
+        ({"write_error": "disk full"}, {"is_aof_incomplete": True}, None),
         ({"settings_version": 5}, {"settings_version": 5}, None),
         ({"settings_version": 5}, {"settings_version": None}, None),
         ({"settings_version": None}, {"settings_version": 0}, None),
@@ -84,7 +86,7 @@ def test_switchover_placement_and_status_agree_on_readiness(primary, replica, ou
     world.advance(CANDIDATE_WAIT_MS)
     assert (switchover.outcome, world.is_pausing) == (outcome, outcome is None)
     assert unready == ([outcome.value] if outcome else [])
-    assert shard.nodes[1].is_synced == (outcome is not SwitchoverOutcome.OUTDATED_SETTINGS)
+    assert shard.nodes[1].is_synced == (outcome in (None, SwitchoverOutcome.REFUSES_WRITES))
 
 
 def test_forced_switchover_does_not_wait_for_settings():
@@ -93,6 +95,15 @@ def test_forced_switchover_does_not_wait_for_settings():
     world.report_replica(1, None, settings_version=4)
     world.switch_over(is_forced=True)
     assert world.is_pausing
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_only_a_forced_switchover_tolerates_an_incomplete_aof(is_forced):
+    world = Shard(None)
+    world.report_replica(1, BUILDING, is_aof_incomplete=True)
+    world.switch_over(is_forced=is_forced).needs_indexes = False
+    world.advance(CANDIDATE_WAIT_MS)
+    assert world.is_pausing == is_forced
 
 
 def test_switchover_waits_for_a_short_backfill():

@@ -9,7 +9,7 @@ from unit.cluster.plans import node_id, planned_view
 
 from pycluster.cluster.controller.switchover import SwitchoverOutcome
 from pycluster.cluster.view import Health
-from pycluster.node.commands.cluster import ClusterCommands, ClusterState
+from pycluster.node.commands.cluster import FAILOVER_ATTEMPTS_MAX, ClusterCommands, ClusterState
 from pycluster.node.commands.cluster_replies import ClusterReplies, LinkCounters
 from pycluster.node.commands.handling import CommandCall
 from pycluster.node.replies import OK, CommandError, CommandReply, VerbatimString
@@ -95,6 +95,14 @@ async def test_primary_that_waits_for_another_copy_can_force_its_failover():
     for args, state in (((), waiting), ((b"FORCE",), STATE)):
         with pytest.raises(CommandError, match="You should send CLUSTER FAILOVER to a replica"):
             await fail_over(*args, state=state)
+
+
+async def test_failover_waits_for_the_aof_for_a_limited_time(autojump_clock):
+    problem = SwitchoverOutcome.INCOMPLETE_AOF.value
+    SWITCHOVER_ERRORS.extend([problem] * (FAILOVER_ATTEMPTS_MAX[problem] + 10))
+    with pytest.raises(CommandError, match="still writing its append-only file"):
+        await fail_over()
+    assert await fail_over() == OK
 
 
 async def test_failover_errors_match_redis():

@@ -30,6 +30,8 @@ MEMORY_INFO = {"maxmemory": "0", "used_memory": "1000", "mem_not_counted_for_evi
 class FakeEngine(EngineStandIn):
     """A fake replica engine whose link state the test controls."""
 
+    is_aof_base_missing = False
+
     def __init__(self) -> None:
         self.link = "down"
         self.role = "replica"
@@ -136,6 +138,23 @@ class NodeHarness:
         self.engine.link, self.link.linked_run_id = "up", run_id
         self.shard_state.report_state_change()
         self.origin.save()
+
+
+async def test_completion_of_the_aof_is_reported(
+    tmp_path: Path, nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
+) -> None:
+    node = NodeHarness(tmp_path, None)
+    nursery.start_soon(node.shard_state.run)
+    await wait_all_tasks_blocked()
+    node.engine.settings["appendonly"], node.engine.is_aof_base_missing = "yes", True
+    assert (node.report().has_aof, node.report().is_aof_incomplete) == (True, True)
+    changed = node.shard_state.changed
+    await wait_all_tasks_blocked()
+    assert not changed.is_set()
+    node.engine.is_aof_base_missing = False
+    with trio.fail_after(1):
+        await changed.wait()
+    assert not node.report().is_aof_incomplete
 
 
 def test_data_from_a_previous_shard_is_not_reported_until_resync(tmp_path: Path) -> None:

@@ -143,6 +143,16 @@ async def test_shutdown_waits_briefly_for_the_settings_of_a_replica(
     assert expected_s <= shard.now_s < expected_s + 1
 
 
+@pytest.mark.parametrize(("rewrite_s", "expected_s"), [(20, 20), (inf, REPLICA_SYNC_TIMEOUT_S)])
+async def test_shutdown_waits_for_the_aof_of_a_replica_and_never_switches_over_without_it(
+    tmp_path: Path, autojump_clock: trio.testing.MockClock, rewrite_s: float, expected_s: float
+) -> None:
+    shard = FakeShard(outage=SwitchoverOutcome.INCOMPLETE_AOF.value, outage_s=rewrite_s)
+    problem = await coordinator_for(shard, tmp_path).switch_over(wait_for_sync=True)
+    assert problem == (shard.outage if rewrite_s == inf else "")
+    assert expected_s <= shard.now_s < expected_s + 1
+
+
 async def test_shutdown_retries_until_the_coordinator_knows_of_an_up_to_date_replica(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
