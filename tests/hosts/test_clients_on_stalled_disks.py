@@ -2,6 +2,7 @@
 
 import os
 import select
+import shutil
 import socket
 import sys
 from collections.abc import Callable
@@ -16,6 +17,7 @@ from differential.wire import encode
 from proxy.clusters import HOST, connect
 from replication.servers import Peer, start, wait_in_sync
 from support.command_line import CommandLine
+from support.programs import require_program
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.chaos.disks import DiskImage
@@ -35,14 +37,16 @@ MEMCACHED_READ, MEMCACHED_WRITE = (b"get r\r\n", b"END\r\n"), (b"set w 0 0 1\r\n
 READ_ONLY_SCRIPT = (encode([b"EVAL_RO", b"return redis.call('GET', KEYS[1])", b"1", b"r"]), b"$-1\r\n")
 
 
-def run_with_disk(path: Path, test: Callable[[DiskImage, ExitStack], None]) -> None:
+def run_with_disk(
+    path: Path, test: Callable[[DiskImage, ExitStack], None], file_system: str = "ext4"
+) -> None:
     """Run a test in a thread, which stays in the disk's private mount namespace."""
 
     def run() -> None:
         if problem := probe_capabilities(single_host=True).no_images:
             pytest.skip(problem)
         with ExitStack() as stack:
-            test(stack.enter_context(DiskImage(path, "ext4")), stack)
+            test(stack.enter_context(DiskImage(path, file_system)), stack)
 
     with ThreadPoolExecutor(1) as thread:
         thread.submit(run).result()
@@ -157,6 +161,31 @@ def test_write_that_exceeds_the_allocated_space_delays_no_reader(tmp_path: Path,
         expect(writer, b"+OK\r\n")
 
     run_with_disk(tmp_path / "disk", test)
+
+
+@pytest.mark.parametrize(("file_system", "reserves_space"), [("ext4", True), ("btrfs", False)])
+def test_reply_on_a_nearly_full_volume_waits_for_the_write_unless_its_space_is_reserved(
+    tmp_path: Path, file_system: str, reserves_space: bool
+) -> None:
+    def test(disk: DiskImage, stack: ExitStack) -> None:
+        with (tmp_path / "disk/ballast").open("wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(ballast.name).free - (128 << 20))
+        options = ["--appendonly", "yes", "--dir", str(tmp_path / "disk")]
+        # A forked server would not see the mount.
+        process = start_program(
+            "pycluster", tmp_path / "node", [sys.executable, "-m", "pycluster", "node", *options]
+        )
+        stack.callback(process.stop)
+        node = stack.enter_context(connect(process.port))
+        writer = stack.enter_context(socket.create_connection((HOST, process.port), WAIT_TIMEOUT_S))
+        with disk.frozen():
+            writer.sendall(REDIS_WRITE[0])
+            wait_until(lambda: is_answered(writer) or node.info()["write_stall_ms"], "a reply or a stall")
+            assert is_answered(writer) == reserves_space
+        expect(writer, REDIS_WRITE[1])
+
+    require_program(f"mkfs.{file_system}")
+    run_with_disk(tmp_path / "disk", test, file_system)
 
 
 def test_full_sync_that_needs_a_file_uses_memory_during_a_stall(tmp_path: Path) -> None:
