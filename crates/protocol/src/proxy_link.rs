@@ -53,12 +53,8 @@ pub const LARGE_REPLY: &[u8] = b"?LARGE\r\n";
 pub const DISK_READ_REPLY: &[u8] = b"?DISKREAD\r\n";
 /// The reply to a request of an interrupted segment, which has not run. It does not close the link.
 pub const SKIPPED_REPLY: &[u8] = b"?TRYAGAIN skipped\r\n";
-/// The handshake option of a proxy that never drops the reply to a read with a token. The node then records replies of
-/// up to [`SHARED_BYTES_MAX`].
+/// The handshake option without which a node of release 0.10.0 records only replies of up to 4 KiB.
 pub const KEEPS_REPLIES_OPTION: &str = "keeps-replies";
-/// The size of the largest recorded reply on other links. A proxy of release 0.9.0 may drop a larger reply and repeat the
-/// read without its token, so no later write may have run.
-pub const RECORDED_REPLY_BYTES_MAX: usize = 4 << 10;
 /// The rejections of a write that would wait for the disk, and of one that waits for its key.
 pub const DISK_WAIT_ERROR: &[u8] = b"DISKWAIT its primary waits for the disk";
 pub const KEY_WAIT_ERROR: &[u8] = b"KEYWAIT its primary is serializing the key";
@@ -68,8 +64,7 @@ pub const NO_KEY_WAIT_OPTION: &str = "no-key-wait";
 
 /// The name of the command that reports the shard's slots.
 pub const SLOTS_COMMAND: &[u8] = b"SHARDSLOTS";
-/// The name of the command that checks another command's permissions. It lacks [`OWN_LINK_PREFIX`], so that a node of
-/// release 0.9.0 rejects it without closing the link.
+/// The name of the command that checks another command's permissions. It lacks [`OWN_LINK_PREFIX`].
 pub const PERMISSION_COMMAND: &[u8] = b"CHECKPERMISSION";
 /// The start of a line that answers no request, and names a command that the user may run with any arguments.
 pub const ALLOWED_NOTICE: &[u8] = b"?ALLOWED ";

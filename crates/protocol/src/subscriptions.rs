@@ -2,8 +2,7 @@
 
 use super::{CommandError, CommandSpec};
 
-/// Revokes a [`DEPARTURE_NOTICE`](crate::proxy_link::DEPARTURE_NOTICE) after an abandoned step. A proxy of release
-/// 0.9.0 takes it for a rejection, and disconnects the subscriber.
+/// Revokes a [`DEPARTURE_NOTICE`](crate::proxy_link::DEPARTURE_NOTICE) after an abandoned step.
 pub const WITHDRAWAL_NOTICE: &[u8] = b"?TRYAGAIN the subscriptions stay\r\n";
 
 /// The kind of a subscription.

@@ -7,9 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use pycluster_protocol::proxy_link::{
-    RECORDED_REPLY_BYTES_MAX, SEGMENT_BEGIN, SEGMENT_COMMAND, SHARED_BYTES_MAX,
-};
+use pycluster_protocol::proxy_link::{SEGMENT_BEGIN, SEGMENT_COMMAND, SHARED_BYTES_MAX};
 use pycluster_protocol::{CommandError, CommandSpec, Flags};
 use pycluster_resp::{Args, Reply};
 use pycluster_server::Core;
@@ -86,13 +84,11 @@ fn run_and_record(
     invocation: Invocation<'_>,
     request: &TokenRequest,
 ) -> Outcome {
-    let is_kept = session.flags.contains(SessionFlags::KEEPS_RECORDED_REPLIES);
-    let bytes_max = if is_kept { SHARED_BYTES_MAX } else { RECORDED_REPLY_BYTES_MAX };
     let mut stored = None;
     let outcome = run_invocation(core, session, reply, invocation, |call| {
         let (mark, queued_bytes) = (call.reply.mark(), call.reply.queue.len());
         handler(invocation.entry.id)(call)?;
-        let is_small = call.reply.queue.len().saturating_sub(queued_bytes) <= bytes_max;
+        let is_small = call.reply.queue.len().saturating_sub(queued_bytes) <= SHARED_BYTES_MAX;
         if is_small && call.session.waiting == WaitReason::No {
             let bytes = call.reply.queue.bytes_since(mark);
             let digest = digest_of(call.spec, request.token, &bytes).filter(|_| may_have_digest(call.spec));

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use pycluster_resp::frames::{error_text, string};
 use pycluster_resp::{Reply, SHARED_BYTES_MIN};
-use pycluster_system::sockets::PROTECTED_MODE_ERROR;
 
 use super::Client;
 use super::fan_out::FanOut;
@@ -131,10 +130,6 @@ impl Client {
     /// Records whether the client may send commands without logging in.
     pub(super) fn set_access(&mut self, is_allowed: bool) {
         self.access = if is_allowed { super::Access::Granted } else { super::Access::Denied };
-        // A node of release 0.9.0 ignores the link's option.
-        if is_allowed && self.pool.profile.needs_credentials && !self.pool.profile.is_authenticated() {
-            self.reject(PROTECTED_MODE_ERROR.as_bytes());
-        }
     }
 }
 

@@ -17,8 +17,6 @@ use crate::routes::{Destination, Route};
 
 /// A check omits a larger argument, unless it is a key or the first argument. No ACL rule can apply to it.
 const VALUE_BYTES_MAX: usize = 64;
-/// The start of the reply of a node of release 0.9.0, which checks only the parts.
-const UNSUPPORTED_ERROR: &[u8] = b"ERR unknown command 'CHECKPERMISSION'";
 
 /// Makes the batch's last group wait until a node has confirmed that the user may run all `commands`.
 pub(crate) fn check_last_request<'a>(
@@ -51,9 +49,8 @@ pub(crate) fn check_last_request<'a>(
 }
 
 /// Fails every part of the request that follows the checks, unless all checks have succeeded.
-pub(super) fn complete(client: &mut Client, checks: Range<usize>, is_transaction: bool) {
-    let mut errors = checks.filter_map(|index| error_text(client.batch.reply(index)));
-    let Some(text) = errors.find(|text| !text.starts_with(UNSUPPORTED_ERROR)) else { return };
+pub(super) fn complete(client: &mut Client, mut checks: Range<usize>, is_transaction: bool) {
+    let Some(text) = checks.find_map(|index| error_text(client.batch.reply(index))) else { return };
     let mut error = CommandError::new(text);
     if is_transaction && error_code(text) == b"NOPERM" {
         error = error.into_execabort();

@@ -139,8 +139,6 @@ bitflags! {
         const IN_SEGMENT = 1 << 48;
         /// The segment has been interrupted, so its remaining requests do not run.
         const SKIPS_SEGMENT = 1 << 49;
-        /// The proxy never drops the reply to a read with a token, whatever its size.
-        const KEEPS_RECORDED_REPLIES = 1 << 61;
 
         /// CLIENT TRACKING: the client uses client-side caching.
         const TRACKING = 1 << 26;

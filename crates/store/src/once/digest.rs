@@ -5,7 +5,7 @@ use twox_hash::XxHash3_64;
 
 use super::token::Token;
 
-/// A digest is an error reply, because release 0.9.0 replays every record verbatim.
+/// A digest is an error reply, so that it is never mistaken for a value.
 const PREFIX: &[u8] = b"-NOACK #";
 /// Each character holds six bits of the hash.
 const HASH_CHARS: usize = 11;

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 
 use pycluster_protocol::proxy_link::{
-    CLIENTS_MAX_OPTION, KEEPS_REPLIES_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION,
-    SUBSCRIBER_OPTION,
+    CLIENTS_MAX_OPTION, NEW_CLIENT_OPTION, NO_DISK_WAIT_OPTION, NO_KEY_WAIT_OPTION, SUBSCRIBER_OPTION,
 };
 use pycluster_protocol::{
     Challenge, CommandError, DEFAULT_USER, Group, INTERNAL_USER, NEEDS_CREDENTIALS_OPTION, validate_name,
@@ -182,7 +181,6 @@ fn auth_proxy(call: &mut Call<'_>) -> CommandResult {
     call.session.flags.insert(SessionFlags::PROXY_LINK);
     call.session.flags.set(SessionFlags::NO_DISK_WAIT, has_option(NO_DISK_WAIT_OPTION));
     call.session.flags.set(SessionFlags::NO_KEY_WAIT, has_option(NO_KEY_WAIT_OPTION));
-    call.session.flags.set(SessionFlags::KEEPS_RECORDED_REPLIES, has_option(KEEPS_REPLIES_OPTION));
     for option in options.split(|byte| *byte == b' ') {
         match option {
             b"resp3" => call.reply.protocol = Protocol::Resp3,

@@ -1,6 +1,6 @@
 //! Tests of the node's side of a segment.
 
-use pycluster_protocol::proxy_link::{RECORDED_REPLY_BYTES_MAX, SHARED_BYTES_MAX};
+use pycluster_protocol::proxy_link::SHARED_BYTES_MAX;
 use pycluster_server::clients::{SessionFlags, WaitReason, WritePause};
 
 use crate::testing::{Node, START_MS};
@@ -14,9 +14,7 @@ fn linked_node() -> Node {
     let mut node = Node::standalone();
     node.run("SET k old");
     node.enable_replication();
-    node.session
-        .flags
-        .insert(SessionFlags::PROXY_LINK | SessionFlags::SHARED_LINK | SessionFlags::KEEPS_RECORDED_REPLIES);
+    node.session.flags.insert(SessionFlags::PROXY_LINK | SessionFlags::SHARED_LINK);
     node
 }
 
@@ -117,13 +115,10 @@ fn read_is_answered_without_a_record_if_the_node_cannot_write() {
 
 #[test]
 fn reply_that_the_proxy_may_request_again_interrupts_the_segment() {
-    for (is_kept, bytes, start, next) in [
-        (false, RECORDED_REPLY_BYTES_MAX, "$4096\r\n", SKIPPED),
-        (true, 200_000, "$200000\r\n", ":1\r\n"),
-        (true, SHARED_BYTES_MAX, "?LARGE\r\n", SKIPPED),
-    ] {
+    for (bytes, start, next) in
+        [(200_000, "$200000\r\n", ":1\r\n"), (SHARED_BYTES_MAX, "?LARGE\r\n", SKIPPED)]
+    {
         let mut node = linked_node();
-        node.session.flags.set(SessionFlags::KEEPS_RECORDED_REPLIES, is_kept);
         node.run_binary(&[b"SET", b"k", &vec![b'x'; bytes]]);
         let replies = run_segment(&mut node, &["GET k", "DEL k"]);
         assert!(replies[0].starts_with(start) && replies[1] == next, "{bytes}");

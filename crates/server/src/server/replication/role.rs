@@ -251,7 +251,7 @@ impl Server {
     pub fn encode_ack(&self) -> Vec<u8> {
         let (aof, memory) = (&self.persistence.aof, self.memory.host.measured);
         let is_indexing = self.replication.upstream.as_ref().is_some_and(|upstream| upstream.is_indexing);
-        // Redis expects FACK directly after the offset, and 0.9.0 expects the option for indexes last.
+        // Redis expects FACK directly after the offset.
         let options = [
             ("ACK", Some(self.stream.log.end())),
             ("FACK", aof.is_loadable().then(|| aof.synced_offset())),
