@@ -1,7 +1,5 @@
 """The checks that the Helm chart applies to the upgrade of a running release."""
 
-import subprocess
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -87,13 +85,6 @@ def test_upgrade_that_skips_a_release_is_refused_until_all_pods_have_exited(
     assert remedy in upgrade_error(tmp_path, version=version)
     assert remedy in upgrade_error(tmp_path, version=version, replicas=0, pods="terminating")
     assert upgrade_error(tmp_path, version=version, replicas=0, pods="") == ""
-
-
-def test_scripts_need_no_newer_python_than_the_previous_image_has() -> None:
-    """The running pods execute the upgraded ConfigMap. `pyproject.toml` gives ruff their Python version."""
-    command = [sys.executable, "-m", "ruff", "check", "--no-cache", "--select", "F821,TC004"]
-    result = subprocess.run([*command, CHART / "files"], capture_output=True, text=True, check=False)
-    assert result.returncode == 0, result.stdout
 
 
 def test_upgrade_with_an_unready_pod_can_be_forced(tmp_path: Path) -> None:

@@ -13,8 +13,7 @@ from typing import Any
 import attrs
 import pytest
 import redis
-from hosts.machines import BUS_PORT, PORT, Host, wait_for_replicas, wait_for_voters
-from hosts.outsiders import REFUSED, SERVED, Visitor
+from hosts.machines import PORT, Host, wait_for_replicas, wait_for_voters
 from planned.plans import SETTINGS
 from planned.writer import Writer
 from support.command_line import CommandLine
@@ -137,7 +136,6 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
         for host, place in zip(hosts, installed, strict=True)
     )
     first, *others = hosts
-    # With the default settings, a Redis port enters replicated mode once every host is upgraded.
     port = ("--redis-port", "6379") if settings == "default" else ()
     first.up("--nodes", "2", "--replicas", "0", *port, *SETTINGS[settings])
     for host in others:
@@ -155,44 +153,6 @@ def test_rolling_upgrade_and_rollback_of_several_hosts_lose_no_writes(
             for host, place in zip(hosts, installed, strict=True):
                 assert builds_of_nodes(host.cli) == {place.resolve().parent}
             assert_healthy(first.cli, writer)
-
-
-@pytest.mark.timeout(0)
-@pytest.mark.without("tls", "password", "user", reason="the cluster has the defaults of the old version")
-def test_open_cluster_keeps_its_remote_clients_through_an_upgrade_and_a_rollback(
-    before: Path, lan: Lan, hosts: tuple[Host, ...], tmp_path: Path
-) -> None:
-    installed = [tmp_path / f"installed-{number}" for number in range(2)]
-    for place in installed:
-        place.symlink_to(before / ".venv")
-    first, second = upgraded = [
-        host.with_cli(VenvCommandLine(host.cli.path, host.cli.command_prefix, place))
-        for host, place in zip(hosts, installed, strict=False)
-    ]
-    location = ("--bind", first.machine.address, "--port", str(PORT), "--bus-port", str(BUS_PORT))
-    ports = ("--redis-port", "6379", "--cache-port", "6380", "--metrics-port", "9121")
-    first.cli.succeed("up", "--detach", *location, "--nodes", "1", "--replicas", "0", *ports)
-    second.join(first)
-    wait_for_replicas(first, 1)
-    outside, protect = lan.machines[-1], ("config", "set", "protected-mode", "yes")
-    writer = Writer(client_factory([(host.machine.address, PORT) for host in upgraded]), seed=1)
-    with outside.in_namespace(), writer.running():
-        steps = ((installed[:1], CHECKOUT), (installed[:1], before), (installed, CHECKOUT))
-        for changed, environment in steps:
-            for host, place in zip(upgraded, changed, strict=False):
-                install(place, environment / ".venv")
-                host.cli.succeed("restart", "--rolling", timeout_s=ROLLING_TIMEOUT_S)
-            assert_healthy(first.cli, writer)
-            for host in upgraded:
-                Visitor(outside, host.machine.address).expect(SERVED, host.cli.config)
-            if (changed, environment) == steps[0]:
-                assert "upgrade and start every host first" in first.cli.run(*protect).stderr
-        hosts[2].join(first)
-        Visitor(outside, hosts[2].machine.address).expect(SERVED, hosts[2].cli.config)
-    assert " ".join(protect) in second.cli.succeed("status")
-    second.cli.succeed(*protect)
-    stranger = Visitor(outside, first.machine.address)
-    wait_until(lambda: {*stranger.outcomes(first.cli.config).values()} == {REFUSED}, "protected mode")
 
 
 @pytest.mark.timeout(0)

@@ -1,7 +1,7 @@
 """One step of an application's worker, which runs with the client and the Python of either release.
 
 Usage: python -c 'import worker' PORT SERIALIZER STEP. It is imported, because the results of a script's
-functions are not shared between Python versions. Keep its syntax valid for the previous release's Python.
+functions are not shared between Python versions.
 """
 
 import datetime

@@ -68,8 +68,8 @@ class ResultCodec:
     Attributes:
         fingerprint: What every result must have, or b"" if there are no classes and no version.
         version_fingerprint: The same for the version alone.
-        error_fingerprint: What a cached exception is stored with. It is never empty, because release 0.9.0
-            cannot check the digests of the exception's classes, which are in the payload.
+        error_fingerprint: What a cached exception is stored with. It is never empty, so an exception that
+            release 0.9.0 stored without the digests of its classes is a miss.
         local_variant: Identifies the codecs that decode alike in this process. A reloaded module has new
             classes with the same fingerprint.
     """

@@ -8,8 +8,6 @@ deleted together stop one at a time, from the highest ordinal down.
 previous release's image.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

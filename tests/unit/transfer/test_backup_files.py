@@ -324,7 +324,7 @@ def test_backup_to_a_share_is_exclusive_complete_and_readable(
 def test_partial_folder_stays_locked_until_the_backup_has_its_name(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Release 0.9.0 deletes a partial folder as soon as it can lock this file."""
+    """Another backup deletes a partial folder as soon as it can lock this file."""
     rename, states = os.rename, []
 
     def observe(*args: Any, **options: Any) -> None:

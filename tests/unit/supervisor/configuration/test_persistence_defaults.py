@@ -97,7 +97,7 @@ def test_cluster_stored_without_save_gets_no_default() -> None:
     assert _persistence(config) == (None, None, None)
 
 
-def test_supervisor_of_the_previous_release_is_asked_only_for_settings_that_it_knows() -> None:
+def test_change_of_the_default_is_pending_as_the_settings_that_it_determines() -> None:
     assignment = Assignment(shard_settings(_config(EVICTING), 0).values, 1)
     assignment.assign(shard_settings(attrs.evolve(_config(EVICTING), defaulted=DEFAULTED), 0).values, 1, ())
     assert assignment.pending == {"save", "appendonly", "protected-mode"}

@@ -149,7 +149,7 @@ load = lambda: {error}"""
     assert isinstance(decode_failure(message), LoadFailedError)
 
 
-def test_cached_exception_has_a_fingerprint_so_that_earlier_releases_reload_it() -> None:
+def test_cached_exception_has_a_fingerprint_even_without_a_version() -> None:
     stored = encode_absent_error(KeyError(), (KeyError,))
     entry = ValueCodec(Codec(PICKLE)).encode_result(UNANNOTATED, stored, 1, 1, b"", FLAG_ERROR)
     assert entry.fingerprint
