@@ -41,18 +41,18 @@ class LocalHost:
         """The host's id in the cluster map."""
         return load_persistent_state(self.directory.path).host_id
 
+    @property
+    def has_supervisor(self) -> bool:
+        """Whether the supervisor that this harness started last is running."""
+        return self._running is not None and self._running[0].poll() is None
+
     def start(self, *options: str) -> None:
         """Run ``up``, after any earlier supervisor has exited, and wait until the host serves.
 
         Raises:
             StartError: The host failed to start. The message gives the reason.
         """
-        self.close()
-        lifeline, child_end = socket.socketpair()
-        with child_end:
-            descriptor = child_end.fileno()
-            process = self.start_command("up", *options, "--lifeline", str(descriptor), pass_fds=[descriptor])
-        self._running = process, lifeline
+        process, lifeline = self.begin_start(*options)
         lifeline.settimeout(START_TIMEOUT_S)
         try:
             # The supervisor writes a line once all nodes serve. EOF means that it has exited.
@@ -60,6 +60,16 @@ class LocalHost:
                 raise StartError(f"host {self.name}: {last_error_line(process)}")
         except TimeoutError as exc:
             raise StartError(f"host {self.name} did not start serving within {START_TIMEOUT_S} s") from exc
+
+    def begin_start(self, *options: str) -> tuple[subprocess.Popen[str], socket.socket]:
+        """Run ``up`` without waiting for it, and return the supervisor and its lifeline."""
+        self.close()
+        lifeline, child_end = socket.socketpair()
+        with child_end:
+            descriptor = child_end.fileno()
+            process = self.start_command("up", *options, "--lifeline", str(descriptor), pass_fds=[descriptor])
+        self._running = process, lifeline
+        return self._running
 
     def close(self) -> None:
         """Stop the supervisor if it is running, and wait until it has exited."""

@@ -1,5 +1,6 @@
 """Runs the selected cells, one event at a time."""
 
+import random
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 from fnmatch import fnmatchcase
@@ -54,7 +55,8 @@ def run_matrix(
                 if needs_postgres and not hasattr(deployment, "database"):
                     deployment.database = cluster.enter_context(SourceDatabase())
                 load = Load([CellRun(cell, WORKLOADS[cell.workload], deployment, seed) for cell in runnable])
-                if not _run_event(event, Stage(deployment, load)) or event.profile.zones or event.reboots:
+                stage = Stage(deployment, load, random.Random(f"{seed} {name}"))
+                if not _run_event(event, stage) or event.profile.zones or event.reboots:
                     running = None
                 results |= load.results
                 if logs is not None and any(results[cell].status is not Status.PASSED for cell in runnable):

@@ -76,7 +76,10 @@ def test_history_is_linearizable_through_faults_at_startup(event: str) -> None:
     [
         "readme-cache-1-power-cut",
         "readme-store-1-full-disk+crash",
+        "readme-store-1-lag+crash-primary",
+        "readme-store-1-random-crashes",
         "readme-store-3-partition",
+        "readme-cache-3-lag+crash-host",
         "readme-cache-3-restart-rolling",
     ],
 )

@@ -39,6 +39,7 @@ from pycluster.chaos.matrix.events import (
     outdated_files,
     placement,
     processes,
+    random_crashes,
     resources,
     short_faults,
     slowness,
@@ -140,31 +141,35 @@ def _backup_from(port: Port) -> Event:
 
 
 def _with_defaults(base: Profile, hosts: int) -> dict[str, Event]:
-    """Return the events of a README cluster, each with the workloads that the defaults protect from it."""
+    """Return the events of a README cluster."""
     profile = attrs.evolve(base, hosts=hosts)
-    workloads = frozenset({"backlog", "sessions", "locks"})
     event = partial(
         Event,
         ports=frozenset({Port.NODE, Port.REDIS, Port.CACHE}),
-        workloads=workloads,
+        workloads=frozenset({"backlog", "sessions", "locks"}),
         profile=profile,
         needs_hosts=True,
     )
+    power_cut = partial(event, reboots=True, profile=attrs.evolve(profile, file_system="ext4"))
     if hosts == 1:
-        host_losses = {"crash-host": event(defaults.crash_all_hosts)}
+        losses = {
+            "crash-host": event(defaults.crash_all_hosts),
+            "lag+crash-primary": event(defaults.crash_ahead_of_replicas),
+        }
     else:
-        host_losses = {
-            "crash-host": event(defaults.crash_first_host),
-            # The sharded keyspace is eventually consistent, so a cut-off primary loses deletions.
-            "partition": event(partial(network.partition, host_index=0), workloads=workloads - {"sessions"}),
+        losses = {
+            "crash-host": event(network.crash_host),
+            "lag+crash-host": event(network.lose_writes),
+            "partition": event(partial(network.partition, host_index=0)),
+            "crash-all": event(defaults.crash_all_hosts),
         }
     return {
         "restart-rolling": event(defaults.restart_without_errors, is_planned=True),
-        **host_losses,
+        **losses,
         "full-disk+crash": event(defaults.crash_with_full_disks, needs_disks=True),
-        "power-cut": event(
-            defaults.cut_power, reboots=True, profile=attrs.evolve(profile, file_system="ext4")
-        ),
+        "random-crashes": event(partial(random_crashes.crash_during_operations, cuts_power=False)),
+        "power-cut": power_cut(defaults.cut_power),
+        "random-power-cuts": power_cut(partial(random_crashes.crash_during_operations, cuts_power=True)),
     }
 
 

@@ -1,5 +1,6 @@
 """The interface between an event and the runner."""
 
+import random
 from collections.abc import Callable
 from contextlib import closing
 
@@ -18,10 +19,11 @@ class NotCarriedOutError(Exception):
 
 @attrs.frozen
 class Stage:
-    """The cluster and the workloads on which an event acts."""
+    """The cluster and the workloads on which an event acts, and the source of its random choices."""
 
     deployment: Deployment
     load: Load
+    rng: random.Random
 
     def run(self, *args: str) -> None:
         """Run a pycluster command on the first host. Raises `NotCarriedOutError` if it fails."""

@@ -10,8 +10,8 @@ from functools import partial
 from pycluster.chaos.hosts import Host, kill
 from pycluster.chaos.matrix.cells import Status
 from pycluster.chaos.matrix.events.base import NotCarriedOutError, Stage
-from pycluster.chaos.matrix.events.network import crash_host, host_cluster, reboot
-from pycluster.chaos.matrix.events.processes import restart_host
+from pycluster.chaos.matrix.events.network import UNNOTICED_LAG_S, host_cluster, reboot
+from pycluster.chaos.matrix.events.processes import beside_suspended, crash, restart_host
 from pycluster.chaos.matrix.events.resources import FILL_TIMEOUT_S, FULL_DISK_S, filled_disks
 from pycluster.chaos.matrix.invariants import LOSS_WINDOW_S, ViolationError
 from pycluster.chaos.matrix.load import PROGRESS_TIMEOUT_S, RETRY_INTERVAL_S
@@ -24,13 +24,22 @@ from pycluster.runtime.polling import poll, retry_on
 
 ALL_HOSTS = slice(None)
 FILLER_BYTES = 8 << 10
+SOCKET_BUFFER_BYTES = 8 << 20
+"""More than the kernel buffers for a replica, which would receive those writes after its stall."""
 
 
-def crash_first_host(stage: Stage) -> None:
-    """Kill all processes of the primaries' host while other hosts survive, and start it again."""
-    _age_writes(stage)
-    with _crashing(stage, is_total=False):
-        crash_host(stage)
+def crash_ahead_of_replicas(stage: Stage) -> None:
+    """Stall the replicas so briefly that they stay in sync, and then kill the primaries."""
+
+    def crash_primaries(stage: Stage) -> None:
+        with closing(stage.deployment.connect(Port.REDIS)) as client:
+            client.set("filler", "x" * SOCKET_BUFFER_BYTES)
+        time.sleep(UNNOTICED_LAG_S)
+        crash(stage, kinds=["primary"])
+
+    age_writes(stage)
+    with crashing(stage, is_total=False):
+        beside_suspended(stage, kind="replica", act=crash_primaries)
 
 
 def crash_all_hosts(stage: Stage) -> None:
@@ -43,7 +52,7 @@ def crash_all_hosts(stage: Stage) -> None:
 def cut_power(stage: Stage) -> None:
     """Reboot all hosts at once, and discard their unsynced data."""
     _outdate_files(stage)
-    with _crashing(stage, is_total=True):
+    with crashing(stage, is_total=True, cuts_power=True):
         reboot(stage, hosts=ALL_HOSTS, fault=None)
 
 
@@ -77,10 +86,10 @@ def restart_without_errors(stage: Stage) -> None:
 def _outdate_files(stage: Stage) -> None:
     """Restart the first host cleanly, which saves even a cache, and let the workloads change the data."""
     restart_host(stage)
-    _age_writes(stage)
+    age_writes(stage)
 
 
-def _age_writes(stage: Stage) -> None:
+def age_writes(stage: Stage) -> None:
     """Run the workloads until some of their new writes are too old for a crash to undo."""
     stage.load.require_progress(Status.VIOLATED, "no progress before the crash")
     time.sleep(2 * LOSS_WINDOW_S)
@@ -120,7 +129,7 @@ def _check_length(stage: Stage, port: Port, key: str, acknowledged: int) -> None
 
 
 def _kill_all_hosts(stage: Stage) -> None:
-    with _crashing(stage, is_total=True):
+    with crashing(stage, is_total=True):
         kill(*host_cluster(stage).hosts)
 
 
@@ -132,8 +141,9 @@ def _start_all_hosts(stage: Stage) -> None:
 
 
 @contextmanager
-def _crashing(stage: Stage, *, is_total: bool) -> Iterator[None]:
+def crashing(stage: Stage, *, is_total: bool, cuts_power: bool = False) -> Iterator[None]:
     """Report the block to the workloads as the time of a crash."""
     begin_s = time.monotonic()
     yield
-    stage.load.handle_crash(Crash(begin_s=begin_s, end_s=time.monotonic(), is_total=is_total))
+    end_s = time.monotonic()
+    stage.load.handle_crash(Crash(begin_s=begin_s, end_s=end_s, is_total=is_total, cuts_power=cuts_power))

@@ -35,15 +35,17 @@ class Circumstances:
 
 @attrs.frozen(kw_only=True)
 class Crash:
-    """A crash of hosts at some time between two readings of `time.monotonic`.
+    """A crash that may have hit every copy of a write, at some time between two readings of `time.monotonic`.
 
     Attributes:
         is_total: Whether every host crashed, so that only files remain.
+        cuts_power: Whether unsynced data may be lost.
     """
 
     begin_s: float
     end_s: float
     is_total: bool
+    cuts_power: bool
 
 
 class Workload(ABC):

@@ -16,7 +16,7 @@ SESSION_TTL_S = 14 * 86_400
 class Backlog(Workload):
     """A job queue without workers, so that every lost job shows.
 
-    Only a crash of all hosts may lose jobs, and only recent ones.
+    Only a power cut may lose jobs, and only recent ones.
     """
 
     ports = frozenset({Port.REDIS})
@@ -34,7 +34,7 @@ class Backlog(Workload):
         self._pushes.record(job, sent_s=sent_s, acknowledged_s=time.monotonic())
 
     def handle_crash(self, crash: Crash) -> None:
-        if crash.is_total:
+        if crash.cuts_power:
             self._pushes.record_crash(crash.begin_s, crash.end_s)
 
     def verify(self, circumstances: Circumstances) -> None:
@@ -47,7 +47,7 @@ class Backlog(Workload):
 class Sessions(Workload):
     """Creates a session and deletes the oldest one in each step. A deleted session must stay deleted.
 
-    A store's AOF or a promoted replica may lack recent deletions. A cache that starts from files may not.
+    Recent deletions may be undone only if no replica on another host survives, and never by a cache's files.
     """
 
     ports = frozenset({Port.NODE, Port.CACHE})
