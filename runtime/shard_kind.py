@@ -8,18 +8,24 @@ KIND_SETTINGS = ("maxmemory-policy", "eviction-protect")
 PERSISTENCE_DEFAULT_SETTING = "persistence-default"
 """The hidden setting of a node that holds its `PersistenceDefault`."""
 PERSISTENCE_SETTINGS = ("save", "appendonly")
-"""The settings that the default determines. If the user sets one of them, it determines neither."""
+"""The settings that decide which files a node writes."""
 
 
 class PersistenceDefault(StrEnum):
-    """The default that has determined a node's `save` and `appendonly`."""
+    """The default that has determined a node's `appendonly`."""
 
     NONE = "none"
-    """Both settings mean what they do in Redis, for example because the user has set one of them."""
+    """The user has set `appendonly`, or the node is not in a cluster."""
     STORE = "store"
     """The node has an AOF. A store that has become a cache keeps this default."""
     CACHE = "cache"
-    """Both settings are off, and the node saves only when it stops cleanly."""
+    """The node has no AOF. Without save points, it saves only when it stops cleanly."""
+
+
+def saves_only_at_stop(settings: Mapping[str, str]) -> bool:
+    """Return whether a node with these settings is a cache with the default persistence."""
+    is_default = settings.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE
+    return is_default and not settings.get("save", "").strip()
 
 
 def is_cache(settings: Mapping[str, str]) -> bool:

@@ -160,7 +160,9 @@ EVENTUAL = Profile(
 """For events that lose nothing despite asynchronous replication. The long node timeout prevents spurious
 failovers on a busy machine, and is also how long a failover waits for a crashed primary's files.
 """
-SNAPSHOTS = Profile(options=(*_ASYNCHRONOUS, "--save", "3600 1", "--cluster-node-timeout", "5000"))
+SNAPSHOTS = Profile(
+    options=(*_ASYNCHRONOUS, "--save", "3600 1", "--appendonly", "no", "--cluster-node-timeout", "5000")
+)
 """Asynchronous replication with snapshots as the only files. The node timeout outlasts a replica's stall."""
 COMPOSE = Profile(options=(), is_container=True)
 LOSSY = Profile(options=_ASYNCHRONOUS)

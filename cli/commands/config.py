@@ -25,6 +25,7 @@ lazy from pycluster.cluster.map.setting_changes import ChangeSettings
 lazy from pycluster.supervisor.changes.checks.data_loss import predict_impact
 lazy from pycluster.supervisor.changes.checks.guarantees import describe_weaker_guarantees
 lazy from pycluster.supervisor.changes.cluster_wide_change import submit, validate_cluster_settings
+lazy from pycluster.supervisor.changes.initial_persistence import wait_for_new_aofs
 lazy from pycluster.supervisor.changes.offline_unset import unset_while_stopped
 lazy from pycluster.supervisor.configuration.port_entries import entries_for_settings, names_of_settings
 lazy from pycluster.supervisor.configuration.settings import merge_partial_settings, normalize_units
@@ -152,6 +153,7 @@ def _change_settings(path: Path, given: dict[str, str], to_unset: Sequence[str],
         click.echo(f"unset {name}: each host uses its value from `up` again")
     after = config.with_cluster_wide_change(given, names)
     print_notes((*describe_override_conflicts(config, given), *warnings))
+    wait_for_new_aofs(directory, config, after)
     if config.has_persistence and not after.has_persistence:
         click.echo("persistence is off: the nodes rename their data files to *.obsolete-*", err=True)
 

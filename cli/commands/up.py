@@ -56,7 +56,8 @@ def up(
     PYCLUSTER_REQUIREPASS. --requirepass PASSWORD works too, but leaves the password in the shell history.
 
     Any other Redis setting can be passed as --NAME VALUE and applies to all nodes, such as --save 900 1.
-    Repeat --save for more save points, or pass them together: --save "900 1 300 10".
+    Repeat --save for more save points, or pass them together: --save "900 1 300 10". Save points leave the
+    append-only file as it is, but --save "" implies --appendonly no, unless you have set that option.
 
     \b
     Examples:

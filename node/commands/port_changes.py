@@ -6,7 +6,7 @@ therefore commits the change to the cluster map. The engine has validated the co
 arguments as each handler describes.
 """
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +14,7 @@ from pycluster.cluster.map.setting_limits import RESTORED_BYTES_MAX, Usage, limi
 from pycluster.node.commands.handling import CommandCall, HandlerTable
 from pycluster.node.replies import OK, CommandError, CommandReply
 from pycluster.node.settings.entries import EarlyChange, NodeEntries, rules_of
+from pycluster.runtime.shard_kind import KIND_SETTINGS
 from pycluster.runtime.sockets.supervisor_request import (
     NoSupervisorError,
     RefusedError,
@@ -40,9 +41,17 @@ class PortChangeCommands:
         entries: The node's settings and users.
         directory: The cluster directory, which contains the supervisor's socket.
         plain_port: The plain port of the node's shard, or 0 for a shard with slots.
+        wait_for_aof: Returns once this node's AOF is complete, if it has just become a store.
     """
 
-    def __init__(self, entries: NodeEntries, directory: Path, plain_port: int) -> None:
+    def __init__(
+        self,
+        entries: NodeEntries,
+        directory: Path,
+        plain_port: int,
+        wait_for_aof: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._wait_for_aof = wait_for_aof
         self._entries = entries
         self._directory = directory
         self._plain_port = plain_port
@@ -57,7 +66,12 @@ class PortChangeCommands:
         }
 
     def set_settings(self, call: CommandCall) -> Awaitable[CommandReply]:
-        """The arguments are pairs of a canonical name and a normalized value, and then FORCE if given."""
+        """The arguments are pairs of a canonical name and a normalized value, and then FORCE if given.
+
+        There are none if a client of a cache's own port has changed the eviction settings of that node.
+        """
+        if not call.arguments:
+            return self._confirm_own_change()
         is_forced = len(call.arguments) % 2 == 1
         args = call.arguments[:-1] if is_forced else call.arguments
         given = {name.decode(): value for name, value in zip(args[::2], args[1::2], strict=True)}
@@ -70,7 +84,8 @@ class PortChangeCommands:
         ]
         request = {"t": "SetPortSettings", "given": given, "unchanged": unchanged, "is_forced": is_forced}
         early = self._entries.early_changes(changes)
-        return self._commit("CONFIG SET", request, early, OK, size_bytes=sum(map(len, args)))
+        size_bytes, awaits_aofs = sum(map(len, args)), not given.keys().isdisjoint(KIND_SETTINGS)
+        return self._commit("CONFIG SET", request, early, OK, size_bytes=size_bytes, awaits_aofs=awaits_aofs)
 
     def set_user(self, call: CommandCall) -> Awaitable[CommandReply]:
         """The arguments are the name, whether the user exists, its ACL file lines before and after the
@@ -94,6 +109,10 @@ class PortChangeCommands:
         early = [EarlyChange(name, self._entries.previous(name), "") for name in deleted]
         return self._commit("ACL DELUSER", request, early, len(existing))
 
+    async def _confirm_own_change(self) -> CommandReply:
+        await self._wait_for_aof()
+        return OK
+
     async def _commit(
         self,
         command: str,
@@ -102,11 +121,12 @@ class PortChangeCommands:
         result: CommandReply,
         *,
         size_bytes: int = 0,
+        awaits_aofs: bool = False,
     ) -> CommandReply:
         """Return `result` once all nodes have the change. Roll `early` back if the commit fails.
 
         A change whose own `size_bytes` exceed the settings size limit is refused here, because its request
-        might not fit into a frame.
+        might not fit into a frame. With `awaits_aofs`, the nodes must also have completed their first AOFs.
         """
         try:
             if problem := limit_problem(Usage(0, 0), Usage(0, size_bytes)):
@@ -126,7 +146,7 @@ class PortChangeCommands:
             result = int(commit["deleted"])
         if "since" not in commit:
             return result
-        confirmation = {"since": commit["since"], "timeout_s": self._timeout_s}
+        confirmation = {"since": commit["since"], "timeout_s": self._timeout_s, "awaits_aofs": awaits_aofs}
         try:
             await self._request({"t": "ConfirmPortChange", **confirmation})
         except RefusedError as exc:

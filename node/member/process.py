@@ -38,7 +38,7 @@ from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
 from pycluster.node.obsolete_files import latest_cutoff
-from pycluster.node.persistence_default import follow_eviction_settings
+from pycluster.node.persistence_default import follow_eviction_settings, wait_for_store_aof
 from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.listening import ListenError, listen, listen_local_socket
@@ -203,7 +203,8 @@ async def serve_member(
     acl_table, replication_table = AclFileCommands(engine).table(), ReplicationCommands(None).table()
     table = {**cluster_table, **config_table, **acl_table, **replication_table}
     entries = NodeEntries(engine, users.committed)
-    table |= PortChangeCommands(entries, spec.bus_socket.parent, spec.plain_port).table()
+    wait_for_aof = partial(wait_for_store_aof, engine)
+    table |= PortChangeCommands(entries, spec.bus_socket.parent, spec.plain_port, wait_for_aof).table()
     if spec.plain_port:
         table |= {**import_link.table(), **SentinelCommands(cluster_state, engine).table()}
     core = "" if spec.cpu is None else f", core {spec.cpu}"

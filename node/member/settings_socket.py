@@ -39,7 +39,7 @@ async def serve_assignment(
         before = assignment.applied_version
         if "settings" in request:
             assignment.assign(request["settings"], request["version"], request["stale"])
-            baseline.record_reassignment(assignment.pending)
+            baseline.record_reassignment(assignment.pending, request["settings"])
         assignment.confirm(request.get("applied", ()))
         if values := request.get("apply"):
             assignment.confirm(_apply(entries, values))

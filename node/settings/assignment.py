@@ -7,7 +7,6 @@ own port lasts until that setting is assigned again. Each user is a setting name
 from collections.abc import Collection, Mapping
 
 from pycluster.node.settings.layers import member_settings
-from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, each_line, unquote_name, user_name
 
 
@@ -29,9 +28,6 @@ class Assignment:
         values = _by_name(settings)
         names = {*stale} if version is None else {*values, *self._values}
         self.pending.update(stale, (name for name in names if values.get(name) != self._values.get(name)))
-        if PERSISTENCE_DEFAULT_SETTING in self.pending:
-            # The default is sent with the settings that it determines.
-            self.pending = self.pending - {PERSISTENCE_DEFAULT_SETTING} | {*PERSISTENCE_SETTINGS}
         unassigned = {name: each for name, each in self._values.items() if name not in names}
         self._values = unassigned | {name: each for name, each in values.items() if name in names}
         self._assigned_version = self._assigned_version if version is None else version

@@ -27,11 +27,13 @@ class SettingsBaseline:
         self._assigned, self._configured = assigned, configured
         self._adjusted: dict[str, tuple[str, str]] = {}
         self._reassigned: set[str] = set()
+        self._assigned_save = assigned.get("save", "")
 
-    def record_reassignment(self, names: Iterable[str]) -> None:
+    def record_reassignment(self, names: Iterable[str], settings: Mapping[str, str]) -> None:
         """Record settings that the cluster has changed since the start. Any value of theirs may be an
-        override, including the value at the start.
+        override, including the value at the start. `settings` is the new assignment.
         """
+        self._assigned_save = settings.get("save", "")
         facts = facts_by_name()
         self._reassigned.update(facts[name]["name"] for name in names if name in facts)
 
@@ -60,7 +62,8 @@ class SettingsBaseline:
         changed.pop(PERSISTENCE_DEFAULT_SETTING, None)
         if _has_persistence_default(current):
             # As overrides, the values of a default would become the user's own.
-            return {name: value for name, value in changed.items() if name not in PERSISTENCE_SETTINGS}
+            defaults = PERSISTENCE_SETTINGS if current["save"] == self._assigned_save else ("appendonly",)
+            return {name: value for name, value in changed.items() if name not in defaults}
         if _has_persistence_default(self._assigned):
             return changed | {name: current[name] for name in PERSISTENCE_SETTINGS}
         return changed

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from pycluster.runtime.shard_kind import (
     PERSISTENCE_DEFAULT_SETTING,
-    PERSISTENCE_SETTINGS,
     PersistenceDefault,
     is_cache,
 )
@@ -19,11 +18,6 @@ SAVE_POINTS_DEFAULT = "3600 1 300 100 60 10000"
 """Redis's default: save after an hour with 1 change, five minutes with 100, or a minute with 10,000."""
 STORE_SETTINGS = {"appendonly": "yes", PERSISTENCE_DEFAULT_SETTING: PersistenceDefault.STORE.value}
 """The settings that replace the default of a cache with that of a store."""
-_REDIS_PERSISTENCE = {
-    "save": SAVE_POINTS_DEFAULT,
-    "appendonly": "no",
-    PERSISTENCE_DEFAULT_SETTING: PersistenceDefault.NONE.value,
-}
 
 
 class Source(StrEnum):
@@ -65,8 +59,10 @@ def resolve_node(assigned: Resolved, saved: Mapping[str, str]) -> Resolved:
     """
     with_defaults = assigned._replace(values=member_settings(assigned.values))
     default = assigned.values.get(PERSISTENCE_DEFAULT_SETTING)
-    if default and saved.keys() & PERSISTENCE_SETTINGS:
-        with_defaults = with_defaults.overridden(Source.DEFAULT, _REDIS_PERSISTENCE)
+    if default and "appendonly" in saved:
+        layer = {PERSISTENCE_DEFAULT_SETTING: PersistenceDefault.NONE.value}
+        layer |= {} if assigned.values["save"] else {"save": SAVE_POINTS_DEFAULT}
+        with_defaults = with_defaults.overridden(Source.DEFAULT, layer)
     elif default == PersistenceDefault.CACHE and not is_cache({**assigned.values, **saved}):
         with_defaults = with_defaults.overridden(Source.DEFAULT, STORE_SETTINGS)
     return with_defaults.overridden(Source.SAVED, saved)

@@ -19,7 +19,11 @@ from pycluster.supervisor.changes.change_messages import (
     multi_host_advice,
 )
 from pycluster.supervisor.changes.cluster_wide_change import confirm_applied, wait_for_hosts
-from pycluster.supervisor.changes.initial_persistence import start_initial_files, wait_for_initial_files
+from pycluster.supervisor.changes.initial_persistence import (
+    start_initial_files,
+    wait_for_initial_files,
+    wait_for_new_aofs,
+)
 from pycluster.supervisor.changes.live_settings import drop_node_overrides
 from pycluster.supervisor.changes.plan import Plan, PlanOutcome
 from pycluster.supervisor.configuration.facts import facts_among
@@ -90,6 +94,8 @@ def _apply(directory: ClusterDirectory, plan: Plan) -> bool:
     )
     if files and (unwritten := wait_for_initial_files(directory, files)):
         raise SupervisorError(join_truncated(unwritten))
+    if plan.seen.has_other_hosts:
+        wait_for_new_aofs(directory, plan.before, after)
     if files and not lines:
         print_notes(["the nodes have written their missing persistence files"])
     if outcome.has_failed:

@@ -1,6 +1,4 @@
-"""Writes the initial AOF or RDB file when persistence is enabled on running nodes. `up` waits for the
-write.
-"""
+"""Writes the initial AOF or RDB file when persistence is enabled on running nodes, and waits for it."""
 
 import abc
 import time
@@ -16,11 +14,17 @@ from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.shard_kind import PERSISTENCE_SETTINGS
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory import adoption
+from pycluster.supervisor.directory.bus_state import load_cluster_map
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.node_settings import shard_settings
+from pycluster.supervisor.errors import SupervisorError
+from pycluster.supervisor.monitoring.collector import query_nodes
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently
+from pycluster.supervisor.monitoring.queries import HEALTH_QUERY
+from pycluster.supervisor.monitoring.sample import locate_node
 from pycluster.supervisor.processes.shutdown.nodes import disk_problem
 from pycluster.supervisor.progress import create_progress
+from pycluster.supervisor.wording import join_truncated
 
 POLL_INTERVAL_S = 0.05
 # How long a node may be unresponsive, for example while it runs a script or restarts. There is no timeout
@@ -30,12 +34,54 @@ UNRESPONSIVE_TIMEOUT_MS = 15_000
 
 def wait_for_initial_files(directory: ClusterDirectory, files: Mapping[NodePlan, InitialFile]) -> list[str]:
     """Block until the writes end, and return a message for each node without a complete file."""
+    _wait_with_progress(files.values())
+    return describe_write_failures(directory, files)
+
+
+def wait_for_new_aofs(directory: ClusterDirectory, before: ClusterConfig, after: ClusterConfig) -> None:
+    """Block until all hosts have completed the AOFs that a change has enabled. Raises `SupervisorError`."""
+    ports = {
+        port
+        for port in {0, *before.plain_ports} & {0, *after.plain_ports}
+        if _required_file_kind(after, port) is InitialAof is not _required_file_kind(before, port)
+    }
+    if ports and (files := find_incomplete_aofs(directory, after, ports)):
+        _wait_with_progress(files.values())
+        check_complete(files)
+
+
+def find_incomplete_aofs(
+    directory: ClusterDirectory, config: ClusterConfig, ports: Collection[int]
+) -> dict[str, InitialAof]:
+    """Return the incomplete AOFs of these ports' reachable nodes on all hosts, by node name. Blocks."""
+    cluster_map = load_cluster_map(directory)
+    nodes = (
+        locate_node(config, cluster_map.addressed_member(each.node_id), port)
+        for each in cluster_map.members
+        if (port := cluster_map.shards_by_id[each.shard_id].plain_port) in ports
+        and not cluster_map.hosts_by_id[each.host_id].is_fenced
+    )
+    return {
+        node.name: InitialAof(target=node.target, last_active_ms=clock.monotonic_ms())
+        for node in query_nodes(nodes, HEALTH_QUERY)
+        if node.reply and not node.reply.number("aof_base_size") and InitialAof.is_missing(node.reply.info)
+    }
+
+
+def check_complete(files: Mapping[str, InitialFile]) -> None:
+    """Raise `SupervisorError` if one of the named nodes has failed to write its file."""
+    if failures := [f"{name} {file.problem}" for name, file in files.items() if file.problem]:
+        raise SupervisorError(
+            f"the data is not durable yet: {join_truncated(failures)}; `status` shows the cause"
+        )
+
+
+def _wait_with_progress(files: Collection[InitialFile]) -> None:
     with create_progress("writing") as progress:
-        while poll_pending(files.values()):
-            written, total = map(sum, zip(*(file.keys for file in files.values()), strict=True))
+        while poll_pending(files):
+            written, total = map(sum, zip(*(file.keys for file in files), strict=True))
             progress.show(written, total, "keys written to disk")
             time.sleep(POLL_INTERVAL_S)
-    return describe_write_failures(directory, files)
 
 
 def describe_write_failures(directory: ClusterDirectory, files: Mapping[NodePlan, InitialFile]) -> list[str]:
@@ -175,7 +221,8 @@ class InitialAof(InitialFile):
     def is_missing(fields: Mapping[str, str]) -> bool:
         if fields.get("aof_enabled") != "1":
             return False
-        is_first = fields.get("aof_base_size") == "0" and fields.get("aof_rewrite_in_progress") == "1"
+        is_writing = "1" in (fields.get("aof_rewrite_in_progress"), fields.get("aof_rewrite_scheduled"))
+        is_first = fields.get("aof_base_size") == "0" and is_writing
         return is_first or fields.get("aof_last_bgrewrite_status") == "err"
 
     def update_from_info(self, fields: Mapping[str, str]) -> bool:

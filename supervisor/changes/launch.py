@@ -37,6 +37,7 @@ from pycluster.supervisor.directory.bus_state import (
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.migrations.compression import migrate_compression
 from pycluster.supervisor.directory.migrations.protected_mode import migrate_protected_mode
+from pycluster.supervisor.directory.migrations.save_without_aof import migrate_host, store_migrated_host
 from pycluster.supervisor.directory.own_certificate import ensure_certificate
 from pycluster.supervisor.directory.records import FileLock
 from pycluster.supervisor.directory.start_file import store_last_start
@@ -91,10 +92,13 @@ def launch(
         raise ConflictError(HOST_CONFIG_NAME)
     claim = DirectoryClaim(directory=directory, config=plan.config, lock=lock, plan=plan)
     try:
-        if directory.load_config() != plan.seen.config:
+        stored = directory.load_config()
+        if (stored and migrate_host(stored, plan.seen.last_start)[0]) != plan.seen.config:
             raise ConflictError(HOST_CONFIG_NAME)
         if is_replacement and not adoption.is_up(directory, plan.before):
             raise SupervisorError(STOPPED_DURING_REEXEC_ERROR)
+        if stored != plan.seen.config:
+            store_migrated_host(directory, plan.before, plan.seen.last_start)
         claim = _resume(claim, rebuild_state=rebuild_state) if plan.seen.config else _create(claim)
         if plan.backups:
             plan.backups.settings.store(directory.path)

@@ -19,7 +19,7 @@ from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.settings.layers import member_settings
 from pycluster.runtime.lifecycle.processes import ProcessIdentity
 from pycluster.runtime.redis_conf import KEPT_NAME, ConfigFileError, split_args
-from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PERSISTENCE_SETTINGS
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING
 from pycluster.runtime.user_lines import (
     DEFAULT_USER,
     USER_SETTING_PREFIX,
@@ -56,7 +56,7 @@ _IMMUTABLE_CONFIG_ERROR = "can't set immutable config"
 _BUSY_ERROR = "BUSY"
 _UNAFFECTED_TIMEOUT_S = 0.25
 """How long a change waits for a node that it does not affect."""
-_DEFAULT_PERSISTENCE = (*PERSISTENCE_SETTINGS, PERSISTENCE_DEFAULT_SETTING)
+_AOF_SETTINGS = ("appendonly", PERSISTENCE_DEFAULT_SETTING)
 _USERS_PER_BATCH = 500
 """Few enough commands for a busy node to answer them within the timeout."""
 _LIMITS_TIMEOUT_S = 2.0
@@ -243,19 +243,19 @@ def _reconcile(
 def _with_persistence_default(
     changes: dict[str, str], settings: Mapping[str, str], folder: Path
 ) -> dict[str, str]:
-    """Complete a change of the default persistence, because a node takes a part of it as the user's choice.
+    """Send `appendonly` and its default together, because a node takes the former alone as the user's choice.
 
-    A node keeps the persistence that CONFIG REWRITE has saved in its `folder`. Raises `OSError`.
+    A node keeps the value that CONFIG REWRITE has saved in its `folder`. Raises `OSError`.
     """
-    if PERSISTENCE_DEFAULT_SETTING not in settings or not changes.keys() & PERSISTENCE_SETTINGS:
+    if changes.keys().isdisjoint(_AOF_SETTINGS):
         return changes
     try:
-        is_overridden = bool(drop_overrides(folder, PERSISTENCE_SETTINGS, dry_run=True))
+        is_overridden = bool(drop_overrides(folder, ["appendonly"], dry_run=True))
     except ConfigFileError as exc:
         raise OSError(f"{folder / KEPT_NAME}: {exc}") from exc
     if is_overridden:
-        return {name: value for name, value in changes.items() if name not in PERSISTENCE_SETTINGS}
-    return changes | {name: settings[name] for name in _DEFAULT_PERSISTENCE}
+        return {name: value for name, value in changes.items() if name not in _AOF_SETTINGS}
+    return changes | {name: settings.get(name, setting_default(name)) for name in _AOF_SETTINGS}
 
 
 def _request_node(path: Path, request: Mapping[str, object], timeout_s: float) -> Any:
@@ -314,8 +314,6 @@ def changed_settings(
     dropped = names_at_port(dropped, plan.plain_port)
     if users_in_setting_names(dropped):
         dropped = {USERS, *(name for name in dropped if not name.startswith(USER_SETTING_PREFIX))}
-    if old.pop(PERSISTENCE_DEFAULT_SETTING, "") != new.pop(PERSISTENCE_DEFAULT_SETTING, ""):
-        dropped = {*dropped, *PERSISTENCE_SETTINGS}
     for name in {*old, *dropped} - new.keys():
         new[name] = setting_default(name)
     return {name: value for name, value in new.items() if old.get(name) != value or name in dropped}
@@ -428,7 +426,7 @@ def _config_set(target: Target, changes: Mapping[str, str]) -> dict[str, str]:
     # A certificate and its key must change together. So must the eviction settings, or a lower limit would
     # evict keys under the old policy. A moment with neither snapshots nor an AOF would make the data files
     # obsolete, and the default persistence must match the eviction settings.
-    storage = [name for name in changes if name in (*_DEFAULT_PERSISTENCE, *EVICTION_SETTINGS)]
+    storage = [name for name in changes if name in ("save", *_AOF_SETTINGS, *EVICTION_SETTINGS)]
     tls = [name for name in changes if name.startswith("tls-")]
     groups = [[name] for name in changes if name not in (*tls, *storage, COMPRESSION_SETTING)]
     groups += filter(None, (storage, tls))

@@ -28,6 +28,7 @@ from pycluster.supervisor.directory.bus_state import load_persistent_state
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER
 from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.directory.member_names import member_display_name
+from pycluster.supervisor.directory.migrations.save_without_aof import migrate_host
 from pycluster.supervisor.directory.start_file import load_last_start
 from pycluster.supervisor.duties.backup_schedule import Schedule
 from pycluster.supervisor.duties.follower_settings import FollowerSettings
@@ -47,8 +48,10 @@ def observe(directory: ClusterDirectory, options: UpOptions, *, is_running: bool
         free_ports=_free_ports(bind, highest, shards_count * (1 + config.replicas)),
         address=retained_address(config, bind),
     )
-    seen = Observation(path=directory.path, supplies=supplies, config=config, is_running=is_running)
     record = load_last_start(directory, config)
+    if not is_running:
+        config, record = migrate_host(config, record)
+    seen = Observation(path=directory.path, supplies=supplies, config=config, is_running=is_running)
     seen = attrs.evolve(seen, last_start=record, default_user=find_default_user_line(config.given))
     schedule, follower, unreadable = read_duties(directory)
     seen = attrs.evolve(seen, schedule=schedule, follower=follower, unreadable=unreadable)

@@ -28,10 +28,13 @@ from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.facts import as_entries, committed_facts, differences, has_description
 from pycluster.supervisor.configuration.last_start import LastStart
 from pycluster.supervisor.configuration.memory import NOEVICTION, POLICY_SETTING
+from pycluster.supervisor.configuration.persistence_defaults import SAVE_RULE_MARK
+from pycluster.supervisor.configuration.port_entries import names_of_settings
 from pycluster.supervisor.configuration.port_facts import describe_ports, with_port_facts
 from pycluster.supervisor.configuration.swaps import swaps_for
 from pycluster.supervisor.configuration.user_history import UserHistory, declarations
 from pycluster.supervisor.directory.duties import BACKUPS, FOLLOWER
+from pycluster.supervisor.directory.migrations.save_without_aof import with_save_rule
 from pycluster.supervisor.directory.node_settings import with_recorded_stores
 
 if TYPE_CHECKING:
@@ -60,7 +63,9 @@ def make_plan(options: UpOptions, seen: Observation) -> Plan:
 
 
 def _plan_new_host(options: UpOptions, seen: Observation) -> Plan:
-    sized, joiner = attrs.evolve(options, nodes=seen.nodes_count or options.nodes), seen.joiner
+    joiner = seen.joiner
+    options = options.with_implied_appendonly(joiner.cluster.settings if joiner else ())
+    sized = attrs.evolve(options, nodes=seen.nodes_count or options.nodes)
     config = sized.config_for_join(joiner, seen.supplies) if joiner else sized.new_config(seen.supplies)
     config = config.with_tls_directory(seen.path)
     users = UserHistory(declared=declarations(options.settings, config.settings))
@@ -81,6 +86,8 @@ def adopt_description(config: ClusterConfig, cluster: ClusterInfoReply) -> tuple
     remote = attrs.evolve(config, settings=cluster.settings, cache=cluster.cache)
     # A cluster that has just been created or upgraded may not have committed its description yet.
     policies = {name: value for name, value in describe_ports(remote).items() if " setting " in name}
+    if SAVE_RULE_MARK not in config.defaulted:
+        config = with_save_rule(config, stored=attrs.evolve(remote, defaulted=cluster.defaulted))
     after = with_port_facts(config, policies | committed_facts(common))
     notes = [f"as on the other hosts, {line}" for line in describe_config_changes(config, after)]
     return after, [*notes, *(f"on this host, {line}" for line in describe_policies(remote, after))]
@@ -106,7 +113,8 @@ def _plan_existing_host(
 def _with_implied_options(
     options: UpOptions, before: ClusterConfig, seen: Observation
 ) -> tuple[UpOptions, list[str]]:
-    """Add the databases of a new cache port, and the overrides that keep ports from starting to evict."""
+    """Add `appendonly no`, a new cache port's databases, and the overrides that keep ports from evicting."""
+    options = options.with_implied_appendonly(names_of_settings([*before.given, *before.common]))
     adds_cache_port = options.port_numbers("cache") - {*before.port_numbers("cache")}
     has_databases = CLUSTER_DATABASES in with_port_facts(before, seen.facts).settings
     if adds_cache_port and not has_databases:

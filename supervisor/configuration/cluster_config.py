@@ -16,7 +16,11 @@ from pycluster.runtime.own_tls_files import FOLDER_NAME, files_in
 from pycluster.runtime.reporting.logs import LogFormat
 from pycluster.supervisor.configuration.cluster_wide_value import ClusterWideValue
 from pycluster.supervisor.configuration.local_users import without_deleted_users
-from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK
+from pycluster.supervisor.configuration.persistence_defaults import (
+    SAVE_RULE_MARK,
+    SHARD_DEFAULTS_MARK,
+    is_persistence_unset,
+)
 from pycluster.supervisor.configuration.port_entries import entries_for_settings, is_port_entry
 from pycluster.supervisor.configuration.resolver import resolve_host
 from pycluster.supervisor.configuration.settings import (
@@ -280,7 +284,8 @@ class ClusterConfig(Topology):
     @property
     def saves_on_shutdown(self) -> bool:
         """True if nodes save on shutdown, which they do by default and with explicit save points."""
-        return bool(self.settings.get("save", "").strip())
+        is_default = SAVE_RULE_MARK in self.defaulted and is_persistence_unset(self.resolved)
+        return is_default or bool(self.settings.get("save", "").strip())
 
     @property
     def has_persistence(self) -> bool:

@@ -24,6 +24,7 @@ from pycluster.supervisor.configuration.persistence_defaults import (
     aof_mark,
     awaits_disk_space,
     is_persistence_unset,
+    no_aof_mark,
     save_mark,
     with_persistence_default,
     with_port_marks,
@@ -66,7 +67,7 @@ def settings_without_shares(config: ClusterConfig, plain_port: int) -> Resolved:
 def with_recorded_stores(config: ClusterConfig) -> ClusterConfig:
     """Mark the shards that have the default of a store, so that they keep their AOF if they become caches.
 
-    The marks of a shard end when its port closes, and when the user sets its persistence.
+    The marks of a shard end when its port closes, and when the user sets `appendonly`.
     """
     if not config.has_shard_defaults:
         return config
@@ -75,7 +76,9 @@ def with_recorded_stores(config: ClusterConfig) -> ClusterConfig:
         settings = settings_without_shares(config, port)
         if not is_persistence_unset(settings):
             continue
-        if aof_mark(port) in config.defaulted or not is_cache(settings.values):
+        if no_aof_mark(port) in config.defaulted:
+            marks.add(no_aof_mark(port))
+        elif aof_mark(port) in config.defaulted or not is_cache(settings.values):
             marks |= {save_mark(port)}.intersection(config.defaulted)
             if not awaits_disk_space(config.defaulted, port):
                 marks.add(aof_mark(port))

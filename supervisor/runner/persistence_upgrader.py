@@ -13,7 +13,6 @@ from pycluster.supervisor.monitoring.aof_space import measure_disk_space, waitin
 from pycluster.supervisor.monitoring.collector import probe_nodes
 from pycluster.supervisor.runner.process_tree import ProcessTree
 from pycluster.supervisor.runner.reconfiguration import Reconfiguration
-from pycluster.supervisor.runner.start_record import StartRecord
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +25,6 @@ class PersistenceUpgrader:
 
     _tree: ProcessTree
     _reconfiguration: Reconfiguration
-    _record: StartRecord
     _error: str = ""
 
     @property
@@ -69,7 +67,7 @@ class PersistenceUpgrader:
         if len(replies) < len(plans):
             return config
         if not config.has_shard_defaults:
-            config = with_shard_defaults(config, has_save_option="save" in self._record.value.options)
+            config = with_shard_defaults(config)
         return with_recorded_stores(
             with_aofs_that_fit(config, measure_disk_space(directory, waiting_ports(config), replies))
         )

@@ -25,6 +25,11 @@ from pycluster.supervisor.changes.cluster_wide_change import (
     submit,
     unapplied_problems,
 )
+from pycluster.supervisor.changes.initial_persistence import (
+    check_complete,
+    find_incomplete_aofs,
+    poll_pending,
+)
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.local_users import registered_users
 from pycluster.supervisor.configuration.port_entries import PortEntry
@@ -97,6 +102,12 @@ class PortChanges:
             if trio.current_time() >= deadline_s:
                 raise SupervisorError("; ".join(problems))
             await trio.sleep(POLL_INTERVAL_S)
+        if request.get("awaits_aofs"):
+            tree, ports = self._tree, [request["port"]]
+            files = await trio.to_thread.run_sync(find_incomplete_aofs, tree.directory, tree.config, ports)
+            while await trio.to_thread.run_sync(poll_pending, files.values()):  # noqa: ASYNC110
+                await trio.sleep(POLL_INTERVAL_S)
+            check_complete(files)
 
     def _commit(self, compute: Callable[[ClusterConfig], _Wanted], applied_version: int) -> _Outcome:
         """Commit the change unless that is redundant.

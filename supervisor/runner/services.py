@@ -41,7 +41,7 @@ class Services:
         self.port_changes = PortChanges(tree, sync)
         self.backups = BackupScheduler(directory.path, lambda: tree.config.cluster_id)
         reconfiguration = Reconfiguration(tree, self.membership, self.restarter, sync, self.record)
-        self.upgrader = PersistenceUpgrader(tree, reconfiguration, self.record)
+        self.upgrader = PersistenceUpgrader(tree, reconfiguration)
         host = DescribedHost(tree, self.membership, self.backups, reconfiguration)
         self.committer = Committer(tree, sync, host, self.record, plan.stated)
         self.plans = PlanHandler(tree, self.committer, self.record, reconfiguration, self.backups)

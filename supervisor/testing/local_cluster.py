@@ -55,7 +55,8 @@ class LocalCluster:
             disables it.
         proxy_workers: The number of threads per proxy port. None means the default of `up`.
         settings: Additional Redis settings for all nodes, by name. Unless `save` is given, a new cluster has
-            no save points, and an existing cluster in `directory` keeps its save points.
+            `save ""`, which implies `appendonly no` unless that is given. An existing cluster in `directory`
+            keeps its persistence.
 
     Raises (from `start` and on entering the block):
         InputError: the configuration is invalid.

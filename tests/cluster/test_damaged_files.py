@@ -19,7 +19,7 @@ from support.waiting import wait_until
 
 Up = Callable[..., int]
 AOF = ("--appendonly", "yes")
-SNAPSHOTS = ("--save", "3600 1")
+SNAPSHOTS = ("--save", "3600 1", "--appendonly", "no")
 JOBS = 100
 FIRST_SHARD_KEY, SECOND_SHARD_KEY = "b", "a"
 
@@ -219,7 +219,7 @@ def test_empty_node_does_not_replace_a_damaged_one(up: Up, command_line: Command
 
 @pytest.mark.extended("test_aof_that_a_snapshot_replaces_is_set_aside_within_a_limit")
 def test_log_that_was_cut_before_a_flush_is_set_aside(up: Up, command_line: CommandLine) -> None:
-    port = up(*AOF, *SNAPSHOTS, nodes=1)
+    port = up(*AOF, "--save", "3600 1", nodes=1)
     push_jobs(port, replicas=0)
     connect(port).flushall()
     command_line.succeed("down")

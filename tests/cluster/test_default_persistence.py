@@ -1,4 +1,4 @@
-"""The persistence of stores and caches if the user has set neither `save` nor `appendonly`."""
+"""The persistence of stores and caches if the user has not set `appendonly`."""
 
 import json
 import os
@@ -12,6 +12,7 @@ import attrs
 import pytest
 import redis
 from differential.wire import Wire, encode
+from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.ports import free_port
 from support.processes import kill_process, suspended
@@ -20,6 +21,7 @@ from support.waiting import wait_until
 from pycluster.chaos.disks import fill_disk, mounted_tmpfs
 from pycluster.chaos.signals import stop_processes
 from pycluster.node.settings.layers import SAVE_POINTS_DEFAULT
+from pycluster.supervisor.configuration.persistence_defaults import SAVE_RULE_MARK
 from pycluster.supervisor.directory import adoption
 
 STORE, CACHE = ("store", "", "yes"), ("cache", "", "no")
@@ -60,7 +62,7 @@ def _stop_as_release_0_9(command_line: CommandLine) -> None:
     """Leave the files of a cluster that has had snapshots by default."""
     command_line.succeed("down")
     defaulted = ("save", "stop-writes-on-bgsave-error")
-    settings = {**command_line.config.given, "stop-writes-on-bgsave-error": "no"}
+    settings = {name: value for name, value in command_line.config.given.items() if name != "appendonly"}
     command_line.directory.write_config(
         attrs.evolve(command_line.config, settings=settings, defaulted=defaulted)
     )
@@ -147,14 +149,121 @@ def test_port_has_its_own_aof_settings(up: Callable[..., int], command_line: Com
     assert (_persistence(port), _persistence(redis_port)) == (STORE, SNAPSHOTS)
     command_line.succeed("up", "--redis-port", f"{redis_port},appendonly=")
     assert _persistence(redis_port) == STORE
-    redis.Redis(port=redis_port).config_set("save", "")
-    assert (_persistence(port), _persistence(redis_port)) == (STORE, ("none", "", "no"))
+
+
+def test_save_never_turns_the_aof_off(up: Callable[..., int], command_line: CommandLine) -> None:
+    port = up("--redis-port", str(redis_port := free_port()), nodes=1)
+    for save in ("900 1", ""):
+        for each in (port, redis_port):
+            redis.Redis(port=each).config_set("save", save)
+            assert _persistence(each) == ("store", save, "yes")
+    redis.Redis(port=port).config_set("save", "60 1")
+    redis.Redis(port=port).config_rewrite()
+    redis.Redis(port=redis_port).rpush("jobs", "a")
+    assert "not saved" not in command_line.run("down").stderr
+    command_line.succeed("up", "--detach")
+    assert (_persistence(port), _persistence(redis_port)) == (("store", "60 1", "yes"), STORE)
+    assert redis.Redis(port=redis_port).llen("jobs") == 1
+    assert command_line.run("config", "set", "save", "").stderr == ""
+    assert (_persistence(port), _persistence(redis_port)) == (STORE, STORE)
+    redis.Redis(port=redis_port).config_set("appendonly", "no")
+    assert _persistence(redis_port) == ("none", "", "no")
+
+
+@pytest.mark.extended
+def test_restored_save_keeps_the_aof(up: Callable[..., int], command_line: CommandLine) -> None:
+    port, folder = up(nodes=1), str(command_line.path.with_name("backup"))
+    command_line.succeed("config", "set", "save", "")
+    command_line.succeed("backup", folder)
+    command_line.succeed("config", "set", "save", "900 1")
+    command_line.succeed("restore", folder, "--settings")
+    assert _persistence(port) == STORE
+
+
+@pytest.mark.extended
+def test_store_of_release_0_10_that_set_save_stays_without_an_aof(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--save", "900 1", nodes=1)
+    command_line.succeed("down")
+    defaulted = tuple(each for each in command_line.config.defaulted if each != SAVE_RULE_MARK)
+    command_line.directory.write_config(attrs.evolve(command_line.config, defaulted=defaulted))
+    command_line.succeed("up", "--detach")
+    assert _persistence(port) == ("none", "900 1", "no")
+    command_line.succeed("down")
+    command_line.succeed("up", "--detach", "--save", "900 1", "--appendonly", "yes")
+    assert _persistence(port) == ("none", "900 1", "yes")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "route", ["up", "start", "config set", "config unset", "restore", "node port", "cache port", "Redis port"]
+)
+def test_cache_becomes_a_store_once_its_aof_is_complete(
+    up: Callable[..., int], command_line: CommandLine, route: str
+) -> None:
+    policy, folder, own = "maxmemory-policy", str(command_line.path.with_name("backup")), free_port()
+    option = (
+        ("--redis-port", f"{own},{policy}=allkeys-lru")
+        if route == "Redis port"
+        else ("--cache-port", str(own))
+    )
+    port = up("--cache", "128mb", *option, nodes=2, replicas=1)
+    if route == "config unset":
+        command_line.succeed("config", "set", policy, "allkeys-lfu")
+        command_line.succeed("up", "--maxmemory", "64mb")
+    elif route == "restore":
+        command_line.succeed("config", "set", policy, "noeviction")
+        command_line.succeed("backup", folder)
+        command_line.succeed("config", "set", policy, "allkeys-lru", "appendonly", "no")
+        command_line.succeed("config", "unset", "appendonly")
+    redis.Redis(port=own).set("job", "1")
+    wait_in_sync(command_line.path)
+    ports = [
+        each.port for each in command_line.config.nodes if bool(each.plain_port) == (route == "Redis port")
+    ]
+    assert {*map(_persistence, ports)} == {CACHE}
+    for each in ports:
+        redis.Redis(port=each).config_set("rdb-key-save-delay", 1_500_000)
+    match route:
+        case "up" | "start":
+            if route == "start":
+                command_line.succeed("down")
+            command_line.succeed("up", "--detach", f"--{policy}", "noeviction")
+        case "config set":
+            command_line.succeed("config", "set", policy, "noeviction")
+        case "config unset":
+            command_line.succeed("config", "unset", policy)
+        case "restore":
+            command_line.succeed("restore", folder, "--settings", "--missing")
+        case "node port":
+            redis.Redis(port=port).config_set(policy, "noeviction")
+            ports = [port]
+        case _:
+            redis.Redis(port=own).config_set(policy, "noeviction")
+    assert all(redis.Redis(port=each).info("persistence")["aof_base_size"] for each in ports)
+    for each in ports:
+        redis.Redis(port=each).config_set("rdb-key-save-delay", 0)
+
+
+@pytest.mark.extended
+def test_failed_first_aof_of_a_new_store_is_an_error(
+    up: Callable[..., int], command_line: CommandLine
+) -> None:
+    port = up("--cache", "64mb", "--cache-port", str(cache_port := free_port()), nodes=1)
+    obstacle = command_line.path / "nodes" / str(port) / "appendonlydir" / "temp-appendonly.aof.base"
+    (obstacle / "full").mkdir(parents=True)
+    with pytest.raises(redis.ResponseError, match="append-only file is incomplete"):
+        redis.Redis(port=port).config_set("maxmemory-policy", "noeviction")
+    with pytest.raises(redis.ResponseError, match="could not rewrite its append-only file"):
+        redis.Redis(port=cache_port).config_set("maxmemory-policy", "noeviction")
+    shutil.rmtree(obstacle)
 
 
 def test_upgraded_store_gets_an_aof_once_the_disk_has_space(
     ballast: Path, up: Callable[..., int], command_line: CommandLine
 ) -> None:
-    port = up("--save", SAVE_POINTS_DEFAULT, nodes=1)
+    port = up("--appendonly", "no", nodes=1)
     redis.Redis(port=port).set("job", "1")
     _stop_as_release_0_9(command_line)
     fill_disk(ballast)
@@ -173,7 +282,7 @@ def test_upgraded_store_gets_an_aof_once_the_disk_has_space(
 def test_upgraded_cache_loads_its_snapshot_and_takes_no_more(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:
-    port = up("--save", SAVE_POINTS_DEFAULT, "--cache", "64mb", nodes=1)
+    port = up("--appendonly", "no", "--cache", "64mb", nodes=1)
     redis.Redis(port=port).set("page", "1")
     _stop_as_release_0_9(command_line)
     command_line.succeed("up", "--detach")

@@ -26,7 +26,7 @@ QUIET_S = 0.1
 """The time that the import's threads get to join a round."""
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 INDEXES = [("FT.CREATE", f"index{number}", "SCHEMA", "title", "TEXT") for number in range(5)]
-SNAPSHOTS = {"save": "3600 1"}
+SNAPSHOTS = {"save": "3600 1", "appendonly": "no"}
 
 
 def has_runnable_thread() -> bool:
@@ -141,7 +141,7 @@ async def test_source_is_paused_for_at_most_15_round_trips_to_either_side(
 async def test_import_into_a_redis_port_pauses_for_at_most_15_round_trips(command_line: CommandLine) -> None:
     port = find_free_port_range(5)
     layout = ("--nodes", "2", "--replicas", "1", "--port", str(port + 1), "--redis-port", str(port))
-    command_line.succeed("up", "--detach", *layout, "--save", SNAPSHOTS["save"])
+    command_line.succeed("up", "--detach", *layout, "--save", SNAPSHOTS["save"], "--appendonly", "no")
     config = command_line.config
     nodes = [each.port for each in config.nodes if each.plain_port]
     with LocalServer() as origin, redis.Redis.from_url(origin.url) as client:

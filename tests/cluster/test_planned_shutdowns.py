@@ -90,7 +90,7 @@ def test_down_warns_that_the_next_start_loads_an_older_snapshot(command_line: Co
 def test_primary_that_cannot_save_switches_over_to_a_replica_that_can(command_line: CommandLine) -> None:
     port = find_free_port_range(4)
     args = ("--nodes", "2", "--replicas", "1", "--port", str(port))
-    command_line.succeed("up", "--detach", *args, "--save", "3600 1000000")
+    command_line.succeed("up", "--detach", *args, "--save", "3600 1000000", "--appendonly", "no")
     # A non-empty directory cannot be replaced by the dump file, so saving fails.
     (command_line.path / "nodes" / str(port) / "dump.rdb" / "something").mkdir(parents=True)
     _node(port).bgsave()

@@ -14,7 +14,7 @@ def _persistence(host: Host) -> tuple[str, str]:
 
 
 @pytest.mark.extended
-def test_joined_and_upgraded_hosts_have_the_default_until_save_is_set(hosts: tuple[Host, ...]) -> None:
+def test_joined_and_upgraded_hosts_have_the_default_until_appendonly_is_set(hosts: tuple[Host, ...]) -> None:
     first, second, _third = hosts
     first.up("--nodes", "1", "--replicas", "0")
     second.join(first)
@@ -30,5 +30,19 @@ def test_joined_and_upgraded_hosts_have_the_default_until_save_is_set(hosts: tup
     upgraded = [(SAVE_POINTS_DEFAULT, "yes")] * 2
     wait_until(lambda: [*map(_persistence, (first, second))] == upgraded, "an AOF on both hosts")
 
-    first.cli.succeed("up", "--save", SAVE_POINTS_DEFAULT)
-    assert [*map(_persistence, (first, second))] == [(SAVE_POINTS_DEFAULT, "no")] * 2
+    first.cli.succeed("up", "--save", "900 1")
+    assert [*map(_persistence, (first, second))] == [("900 1", "yes")] * 2
+    first.cli.succeed("up", "--save", "")
+    assert [*map(_persistence, (first, second))] == [("", "no")] * 2
+
+
+@pytest.mark.extended
+def test_cache_becomes_a_store_once_other_hosts_have_their_aofs(hosts: tuple[Host, ...]) -> None:
+    first, second, _third = hosts
+    first.up("--nodes", "1", "--replicas", "0", "--maxmemory-policy", "allkeys-lru")
+    second.join(first)
+    wait_for_replicas(first, 1)
+    first.set_once_writable("key", "value")
+    second.node().config_set("rdb-key-save-delay", 1_500_000)
+    first.cli.succeed("up", "--maxmemory-policy", "noeviction")
+    assert second.node().info("persistence")["aof_base_size"] > 0

@@ -24,7 +24,7 @@ KEYS = [f"key:{number}" for number in range(100)]
     ("command", "options"),
     [
         ("down", ("--appendonly", "yes")),
-        ("down", ("--save", "3600 1")),
+        ("down", ("--appendonly", "no")),
         ("restart", ("--appendonly", "yes")),
         ("restart", ("--save", "")),
     ],

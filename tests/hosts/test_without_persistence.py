@@ -9,7 +9,9 @@ from support.waiting import wait_until
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "options", [(), ("--appendonly", "yes"), ("--save", "60 1")], ids=["off", "aof", "snapshots"]
+    "options",
+    [(), ("--appendonly", "yes"), ("--save", "60 1", "--appendonly", "no")],
+    ids=["off", "aof", "snapshots"],
 )
 def test_replica_that_was_down_does_not_restore_obsolete_data(
     runbook: Runbook, options: tuple[str, ...]

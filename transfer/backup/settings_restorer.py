@@ -99,7 +99,7 @@ def plan_settings(
         return None
     with control.require_supervisor(restore.path, "its settings cannot be changed"):
         control.request(directory.control_socket, {"t": "Ping"})
-    plan = plan_options(directory, options, is_running=True)
+    plan = plan_options(directory, attrs.evolve(options, is_restore=True), is_running=True)
     check_can_commit(directory, plan)
     # The options are not a start command, however many of its flags they repeat.
     plan, impact = check_plan(directory, attrs.evolve(plan, record=plan.seen.last_start, kept=()))

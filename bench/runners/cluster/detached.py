@@ -34,7 +34,7 @@ class DetachedCluster:
         finally:
             # A failure to stop must not hide an earlier error.
             try:
-                self.run("config", "set", "save", "", check=has_succeeded)
+                self.run("config", "set", "save", "", "appendonly", "no", check=has_succeeded)
             finally:
                 self.run("down", check=has_succeeded)
 

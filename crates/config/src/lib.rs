@@ -153,8 +153,10 @@ pub struct Config {
     pub stream_idmp_maxsize: i64,
     /// The save points, which trigger automatic snapshots.
     pub save: SavePoints,
-    /// The cluster's default that has determined `save` and `aof.enabled`.
+    /// The cluster's default that has determined `aof.enabled`.
     pub persistence_default: PersistenceDefault,
+    /// Whether the user has set `save` at run time.
+    is_save_chosen: bool,
     /// The name of the dump file in `dir`.
     pub dbfilename: String,
     /// Whether strings in dumps are compressed.
@@ -293,6 +295,7 @@ impl Default for Config {
             stream_idmp_maxsize: 100,
             save: SavePoints::default(),
             persistence_default: PersistenceDefault::None,
+            is_save_chosen: false,
             dbfilename: "dump.rdb".to_owned(),
             rdb_compression: true,
             rdb_checksum: true,

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING, Consistency
 from pycluster.node.proxy.spec import effective_timeout_ms
-from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, saves_only_at_stop
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.configuration.port_entries import PortEntry
 from pycluster.supervisor.configuration.ports import Port
@@ -45,11 +45,11 @@ def _durability_risks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterato
     had_aof, has_aof = (each.get("appendonly", "").lower() == "yes" for each in (old, new))
     old_fsync, fsync = (each.get("appendfsync", "everysec").lower() for each in (old, new))
     had_files = had_aof or old.get("save")
-    if new.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE:
+    if saves_only_at_stop(new):
         yield from ["a cache saves only when it stops, so a crash loses all keys"] if had_files else ()
     elif (had_files or PERSISTENCE_DEFAULT_SETTING in old) and not (has_aof or new.get("save")):
         yield "without snapshots or an AOF, `down` or a reboot loses all keys"
-    elif old.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE and not has_aof:
+    elif saves_only_at_stop(old) and not has_aof:
         yield "with periodic snapshots, a crash revives deleted and replaced values"
     elif had_aof and not has_aof:
         yield "without the AOF, a crash loses the writes since the last snapshot"

@@ -4,8 +4,10 @@ from collections.abc import Mapping, Sequence
 
 import hiredis
 
+from pycluster.runtime.lifecycle.release import is_outdated
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.setting_scopes import FAILOVER_SETTINGS, PER_HOST_SETTINGS, SECRET_SETTINGS
+from pycluster.runtime.shard_kind import PERSISTENCE_SETTINGS
 from pycluster.runtime.user_lines import USER_SETTING_PREFIX, USERS, users_in_setting_names
 from pycluster.supervisor.changes.checks.eviction_policies import check_no_new_eviction
 from pycluster.supervisor.changes.checks.machine import memory_warnings
@@ -25,6 +27,7 @@ from pycluster.supervisor.configuration.settings import (
 )
 from pycluster.supervisor.configuration.users import check_no_acl_file
 from pycluster.supervisor.diagnostics.decompression import nodes_switching_off, predict_decompression
+from pycluster.supervisor.diagnostics.versions import known_versions
 from pycluster.supervisor.directory import adoption
 from pycluster.supervisor.directory.adoption import bus_startup_settings
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -38,7 +41,8 @@ from pycluster.supervisor.directory.node_settings import (
 from pycluster.supervisor.errors import InputError, InvalidChangeError
 from pycluster.supervisor.hints import format_command
 from pycluster.supervisor.monitoring.connections.probe import Target, execute, map_concurrently, reply_to_dict
-from pycluster.supervisor.wording import group_by_problem
+from pycluster.supervisor.monitoring.host import HostState
+from pycluster.supervisor.wording import group_by_problem, join_truncated
 lazy from pycluster.node.setting_facts import facts_by_name
 
 MAXCLIENTS = "maxclients"
@@ -76,6 +80,10 @@ def check_change(
     check_user_count(config.settings, after.settings)
     check_combination(after.settings)
     _check_port_entries(directory, after, given)
+    if names_of_settings([*given, *unset]) & {
+        *PERSISTENCE_SETTINGS
+    } and "appendonly" not in names_of_settings(given):
+        _check_one_save_rule(HostState(directory, config))
     if POLICY_SETTING not in names_of_settings([*given, *filter(is_port_entry, unset)]):
         check_no_new_eviction(config, after)
     if bus_startup_settings(after) != bus_startup_settings(config):
@@ -105,6 +113,15 @@ def check_change(
 def _is_setting(name: str) -> bool:
     """Return whether a name in the cluster map is that of a setting for all nodes."""
     return not (name.startswith(USER_SETTING_PREFIX) or is_port_entry(name))
+
+
+def _check_one_save_rule(host: HostState) -> None:
+    """Raise `InputError` while a process of release 0.10.0 runs, for which `save` also decides the AOF."""
+    if old := [name for name, each in known_versions(host).items() if each and is_outdated(each, "0.11.0")]:
+        raise InputError(
+            f"on {join_truncated(old)}, save still decides the append-only file too; finish the upgrade "
+            "first, or set appendonly in the same command"
+        )
 
 
 def _check_port_entries(directory: ClusterDirectory, after: ClusterConfig, given: Mapping[str, str]) -> None:

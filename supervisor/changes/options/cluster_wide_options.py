@@ -108,7 +108,7 @@ def _cluster_wide_names(config: ClusterConfig, seen: Observation, given: Mapping
     """Return the names of the changed settings that should be applied cluster-wide."""
     changed = {name for name, value in given.items() if config.settings.get(name) != value}
     if "save" in given and config.resolved.source("save") is Source.DEFAULT:
-        # Even Redis's own save points replace the default persistence.
+        # Even Redis's own save points differ from those of the default persistence.
         changed.add("save")
     common = changed & config.common.keys()
     if COMPRESSION_SETTING in changed and (

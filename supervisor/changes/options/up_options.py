@@ -1,7 +1,8 @@
 """The options of `up`, and how they create or change a cluster config."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
+from typing import Self
 
 import attrs
 
@@ -24,7 +25,7 @@ from pycluster.supervisor.changes.options.placement_options import (
 from pycluster.supervisor.changes.options.port_requests import apply_ports
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.open_users import PROTECTED_DEFAULT_MARK
-from pycluster.supervisor.configuration.persistence_defaults import SHARD_DEFAULTS_MARK
+from pycluster.supervisor.configuration.persistence_defaults import SAVE_RULE_MARK, SHARD_DEFAULTS_MARK
 from pycluster.supervisor.configuration.ports import Port, PortKind
 from pycluster.supervisor.configuration.supplies import Supplies
 from pycluster.supervisor.configuration.tls_settings import TLS_FILE_SETTINGS
@@ -57,6 +58,7 @@ class UpOptions:
         tls_names: Additional names for the generated certificates.
         follow: The options of the follower.
         is_detached: Whether the command has `--detach`.
+        is_restore: Whether the settings come from a backup, and not from a start command.
     """
 
     nodes: int | None = None
@@ -81,6 +83,7 @@ class UpOptions:
     backups: BackupOptions | None = None
     follow: FollowerRequest | None = None
     is_detached: bool = attrs.field(default=False, eq=False)
+    is_restore: bool = attrs.field(default=False, eq=False)
 
     @property
     def has_only_duties(self) -> bool:
@@ -98,6 +101,13 @@ class UpOptions:
     def port_numbers(self, kind: PortKind) -> set[int]:
         """Return the ports of one kind to open or change."""
         return {each.number for each in self.ports if each.kind == kind and not each.is_closed}
+
+    def with_implied_appendonly(self, stored: Collection[str]) -> Self:
+        """Add `appendonly no` to `--save ""`, unless that setting is given or among the `stored` names."""
+        is_implied = not (
+            self.settings.get("save", "unset").strip() or self.is_restore or "appendonly" in stored
+        )
+        return attrs.evolve(self, settings={"appendonly": "no", **self.settings}) if is_implied else self
 
     def new_config(self, supplies: Supplies | None = None) -> ClusterConfig:
         """Build the config of a new cluster from these options and the defaults. Raises `InputError` if they
@@ -135,9 +145,8 @@ class UpOptions:
         config = self._with_default_databases(attrs.evolve(config, replicas=replicas))
         config = self.with_ports(self._with_memory_settings(config), supplies, is_placed=awaits_hosts)
         config = self.hosts.applied_to(config, supplies)
-        config = with_recorded_stores(
-            attrs.evolve(config, defaulted=(*config.defaulted, SHARD_DEFAULTS_MARK, PROTECTED_DEFAULT_MARK))
-        )
+        marks = (SHARD_DEFAULTS_MARK, SAVE_RULE_MARK, PROTECTED_DEFAULT_MARK)
+        config = with_recorded_stores(attrs.evolve(config, defaulted=(*config.defaulted, *marks)))
         return with_http_ports(config, self.metrics_port, self.console)
 
     def config_for_join(self, joiner: JoiningHost, supplies: Supplies) -> ClusterConfig:

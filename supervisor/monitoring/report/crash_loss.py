@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING
-from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, PersistenceDefault, is_cache
+from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, is_cache, saves_only_at_stop
 from pycluster.supervisor.monitoring.report.limits import describe_ports
 from pycluster.supervisor.monitoring.report.report import NodeReport
 from pycluster.supervisor.wording import join_with_and
@@ -22,7 +22,7 @@ def describe_crash_loss(settings: Mapping[str, str], *, has_aof: bool) -> str:
         loss = f"loses nothing, and a power failure {_LOSS_BY_FSYNC[fsync]} (append-only file)"
     elif has_aof:
         loss = f"loses {_LOSS_BY_FSYNC[fsync]} (append-only file)"
-    elif settings.get(PERSISTENCE_DEFAULT_SETTING) == PersistenceDefault.CACHE:
+    elif saves_only_at_stop(settings):
         loss = "loses all keys, and revives no old value (saved only at a clean stop)"
     elif settings.get("save", "").strip() or PERSISTENCE_DEFAULT_SETTING in settings:
         loss = "loses the writes since the last snapshot"

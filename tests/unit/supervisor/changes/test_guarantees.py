@@ -14,7 +14,11 @@ from pycluster.supervisor.configuration.ports import Port
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ({}, {"save": ""}, "the sharded nodes and port 6379: without snapshots or an AOF"),
+        (
+            {},
+            {"save": "", "appendonly": "no"},
+            "the sharded nodes and port 6379: without snapshots or an AOF",
+        ),
         ({"appendonly": "yes"}, {"appendonly": "no"}, "without the AOF"),
         ({"appendonly": "yes"}, {"appendfsync": "no"}, "appendfsync no"),
         ({"consistency": "acknowledged"}, {"consistency": "eventual"}, "lower consistency"),

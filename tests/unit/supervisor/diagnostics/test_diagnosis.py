@@ -196,7 +196,7 @@ def test_firewall_is_not_blamed_if_the_primary_is_not_ready(error: str, action: 
 def test_shared_client_limit_names_the_fullest_port_and_any_loss_by_its_remedy(save: str) -> None:
     stats = {port: {"connected_clients": count, "clients_max": 9} for port, count in ((6379, 1), (6380, 8))}
     [finding] = check_proxy_ports(
-        cluster_with(config=attrs.evolve(CONFIG, settings={"save": save})), stats, 8
+        cluster_with(config=attrs.evolve(CONFIG, settings={"save": save, "appendonly": "no"})), stats, 8
     )
     assert (finding.where, finding.degrades) == ("port 6380", True)
     assert ("loses all data" in finding.remedy.action) == (not save)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pycluster_config::{ConfigError, Setting, find_setting};
+use pycluster_config::{ConfigError, PersistenceDefault, Setting, find_setting};
 use pycluster_protocol::{CommandError, Flags, Group};
 use pycluster_server::clients::SessionFlags;
 use pycluster_server::limits::compression;
@@ -16,6 +16,8 @@ use crate::shared::help;
 
 const COMPRESSION_SETTING: &str = "value-compression";
 const CONSISTENCY_SETTING: &str = "consistency";
+/// The settings that decide whether a node is a cache or a store.
+const KIND_SETTINGS: [&str; 2] = ["maxmemory-policy", "eviction-protect"];
 
 /// Returns whether the client's writes are in replicated mode, which the cluster map sets instead of `consistency`.
 /// The cluster's own processes manage the setting itself.
@@ -83,10 +85,21 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     let is_for_shard = sets_compression
         && call.server.ownership.is_member
         && !call.session.flags.contains(SessionFlags::INTERNAL);
+    let may_become_store = call.server.config.persistence_default == PersistenceDefault::Cache
+        && !call.session.flags.contains(SessionFlags::INTERNAL)
+        && pairs
+            .iter()
+            .filter_map(|(name, _)| find_setting(name))
+            .any(|row| KIND_SETTINGS.contains(&row.name));
     if is_for_shard {
         set_at_port(call, &pairs, is_forced)?;
     } else if change_for_client(call, pairs)? {
-        call.reply.ok();
+        if may_become_store {
+            // There is nothing to commit, but Python replies once a new store's AOF is complete.
+            commit_port_change(call, Vec::new())?;
+        } else {
+            call.reply.ok();
+        }
     }
     Ok(())
 }
