@@ -20,7 +20,7 @@ from pycluster.supervisor.errors import StartError
 from pycluster.supervisor.monitoring.collector import probe_node
 from pycluster.supervisor.monitoring.connections.bus_watchdog import watch_bus
 from pycluster.supervisor.monitoring.connections.exchange import ProbeError
-from pycluster.supervisor.monitoring.connections.probe import Target
+from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S, Target
 from pycluster.supervisor.processes.crash_diagnosis import CrashDiagnoser
 from pycluster.supervisor.processes.fork_requests import bus_request, node_request
 from pycluster.supervisor.processes.forker import Forker
@@ -221,7 +221,7 @@ class ChildManager:
             return
         async with trio.open_nursery() as tasks:
             if child.plan is not None:
-                tasks.start_soon(self._probe_until_serving, child, child.plan, probe_delay_ms)
+                tasks.start_soon(self._probe_until_serving, child, child.plan, identity, probe_delay_ms)
             else:
                 tasks.start_soon(self._watch_bus, identity)
             await identity.wait_for_exit()
@@ -253,25 +253,30 @@ class ChildManager:
             await self._wait_serving()
         await watch_bus(identity, self._directory.bus_socket)
 
-    async def _probe_until_serving(self, child: Child, plan: NodePlan, delay_ms: int) -> None:
+    async def _probe_until_serving(
+        self, child: Child, plan: NodePlan, identity: ProcessIdentity, delay_ms: int
+    ) -> None:
         await trio.sleep(delay_ms / 1_000)
         target = Target.for_local_node(self.config, plan)
         backoff = ExponentialBackoff(PROBE_INTERVAL_INITIAL_S, PROBE_INTERVAL_MAX_S, PROBE_BACKOFF_FACTOR)
         while True:
+            was_loading, cpu_ticks, start_s = child.is_loading, identity.cpu_ticks(), trio.current_time()
             try:
                 node_reply = await probe_node(target)
             except ProbeError as exc:
                 log.debug("%s is not serving yet: %s", child.name, exc)
+                # A node cannot reply while it replays a slow command, but it uses CPU time.
+                has_timed_out = trio.current_time() - start_s >= PROBE_TIMEOUT_S
+                child.is_loading |= has_timed_out and identity.cpu_ticks() > cpu_ticks
             else:
                 # Another program may be listening on the port, so verify the node id.
                 is_node = node_reply.myself == plan.node_id
-                began_loading = is_node and node_reply.is_loading and not child.is_loading
                 child.is_loading = is_node and node_reply.is_loading
-                if began_loading:
-                    child.state = State.LOADING
-                    self._emit(child, ChildEvent.LOADING)
                 if is_node and node_reply.state_ok and not node_reply.is_loading:
                     break
+            if child.is_loading and not was_loading:
+                child.state = State.LOADING
+                self._emit(child, ChildEvent.LOADING)
             await trio.sleep(backoff.next_delay())
         log.info("%s is serving as %s", child.name, node_reply.roles[plan.node_id].role)
         child.node_reply = node_reply

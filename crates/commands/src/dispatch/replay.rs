@@ -21,6 +21,8 @@ pub fn replay(
 ) -> Result<(), CommandError> {
     let entry = registry().resolve_and_check_arity(core.server.commands.find_stored(args.get(0)), args)?;
     let Core { keyspace, server, .. } = core;
+    // Otherwise the bus would count a slow command as background work, which has a time limit.
+    server.monitoring.heartbeat.begin_command(entry.id);
     let now = server.now;
     let mark = reply.mark();
     let mut call = Call {
@@ -45,5 +47,6 @@ pub fn replay(
     }
     session.waiting = WaitReason::No;
     server.dispatch_changes(keyspace);
+    server.monitoring.heartbeat.end_command();
     result
 }

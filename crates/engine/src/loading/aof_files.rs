@@ -20,6 +20,8 @@ use super::replay::Replay;
 
 /// The size of each read.
 pub(crate) const READ_BYTES: usize = 256 << 10;
+/// The stream's tail is read in chunks of this size, because the replication log only frees whole blocks.
+const TAIL_CHUNK_BYTES: usize = 64 << 10;
 
 /// Describes an incomplete tail that was truncated during loading.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +63,8 @@ pub(crate) struct AofLoad {
     /// The replication position of the loaded data, if known.
     position: Option<LoadedPosition>,
     buffer: Vec<u8>,
+    /// The part of `buffer` that has been read but not loaded yet.
+    unloaded: Range<usize>,
 }
 
 /// The replication position of loaded data, and the stream tail that precedes it.
@@ -76,30 +80,31 @@ pub(super) struct StreamTail {
 }
 
 impl StreamTail {
-    /// Reads at most the last `bytes_max` bytes of the tail. Returns no bytes if the file is unreadable.
-    pub(super) fn read(&self, bytes_max: u64) -> Vec<u8> {
+    /// Reads at most the last `bytes_max` bytes of the tail, in chunks. Returns none if the file is unreadable.
+    pub(super) fn read(&self, bytes_max: u64) -> Vec<Vec<u8>> {
         self.try_read(bytes_max).unwrap_or_default()
     }
 
-    fn try_read(&self, bytes_max: u64) -> io::Result<Vec<u8>> {
+    fn try_read(&self, bytes_max: u64) -> io::Result<Vec<Vec<u8>>> {
         let total: u64 = self.ranges.iter().map(|range| range.end - range.start).sum();
         let mut skip_bytes = total.saturating_sub(bytes_max);
-        let mut bytes = vec![0; (total - skip_bytes) as usize];
-        let (file, mut at) = (File::open(&self.path)?, 0);
+        let (file, mut chunks) = (File::open(&self.path)?, Vec::new());
         for range in &self.ranges {
             let start = range.end.min(range.start + skip_bytes);
             skip_bytes -= start - range.start;
-            let length = (range.end - start) as usize;
-            file.read_exact_at(&mut bytes[at..at + length], start)?;
-            at += length;
+            for offset in (start..range.end).step_by(TAIL_CHUNK_BYTES) {
+                let mut chunk = vec![0; TAIL_CHUNK_BYTES.min((range.end - offset) as usize)];
+                file.read_exact_at(&mut chunk, offset)?;
+                chunks.push(chunk);
+            }
         }
-        Ok(bytes)
+        Ok(chunks)
     }
 }
 
 struct OpenFile {
     file: File,
-    /// The number of bytes read so far.
+    /// The number of bytes loaded so far.
     offset: u64,
     stage: Stage,
 }
@@ -140,6 +145,7 @@ impl AofLoad {
             truncated: None,
             position: None,
             buffer,
+            unloaded: 0..0,
         })
     }
 
@@ -148,11 +154,16 @@ impl AofLoad {
         self.position.take()
     }
 
-    /// Loads up to 256 KiB more. Returns false when all files are loaded.
+    /// Loads for about a millisecond. Returns false when all files are loaded.
     ///
     /// # Errors
     /// See [`LoadError`].
     pub(crate) fn step(&mut self, core: &mut Core) -> Result<bool, LoadError> {
+        // Deletions in the log fragment the memory as they did on the running node.
+        let is_replaying = self.open.as_ref().is_some_and(|open| matches!(open.stage, Stage::Commands(_)));
+        if is_replaying && core.defragment_during_replay() {
+            return Ok(true);
+        }
         let Some(mut open) = self.open.take() else {
             core.keyspace.aof_owner = self.owner;
             self.keys_loaded = core.keyspace.total_len();
@@ -166,16 +177,17 @@ impl AofLoad {
             return Ok(true);
         };
         let path = self.files[self.next - 1].clone();
-        let count = read(&mut open.file, &mut self.buffer)
-            .map_err(|error| LoadError::Io { path: path.clone(), error })?;
-        let bytes = &self.buffer[..count];
-        if count == 0 {
+        if self.unloaded.is_empty() {
+            self.unloaded = 0..read(&mut open.file, &mut self.buffer)
+                .map_err(|error| LoadError::Io { path: path.clone(), error })?;
+        }
+        let unloaded = std::mem::take(&mut self.unloaded);
+        let bytes = &self.buffer[unloaded.clone()];
+        if bytes.is_empty() && !matches!(&open.stage, Stage::Commands(replay) if replay.has_queued_commands())
+        {
             self.end_file(&path, &open)?;
             return Ok(true);
         }
-        self.loaded_bytes += count as u64;
-        let start = open.offset;
-        open.offset += count as u64;
         if matches!(open.stage, Stage::Unknown) {
             open.stage = if has_rdb_magic(bytes) {
                 Stage::Rdb(Box::new(Loader::new(rdb_load_options(core))))
@@ -195,12 +207,12 @@ impl AofLoad {
                 core.server.scripting.libraries = Libraries::from_sources(loader.take_libraries()).0;
                 core.server.load_disconnects(loader);
             }
-            if at < count {
-                open.stage = Stage::Commands(Box::new(Replay::new(core, start + at as u64)));
+            if at < bytes.len() {
+                open.stage = Stage::Commands(Box::new(Replay::new(core, open.offset + at as u64)));
             }
         }
         if let Stage::Commands(replay) = &mut open.stage
-            && let Err(error) = replay.feed(core, &bytes[at..])
+            && let Err(error) = replay.feed(core, &bytes[at..]).map(|count| at += count)
         {
             if let Some((offset, command)) = replay.take_rejected() {
                 return Err(LoadError::Rejected { path, offset, command: Box::new(command) });
@@ -215,6 +227,9 @@ impl AofLoad {
         if let Stage::Commands(replay) = &open.stage {
             self.was_compressed = replay.compression().unwrap_or(self.was_compressed);
         }
+        self.unloaded = unloaded.start + at..unloaded.end;
+        self.loaded_bytes += at as u64;
+        open.offset += at as u64;
         self.open = Some(open);
         Ok(true)
     }

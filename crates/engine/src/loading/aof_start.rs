@@ -59,11 +59,10 @@ impl AofStartupJob {
         if let Some(LoadedPosition { position, tail }) =
             self.load.take_position().filter(|_| self.resume_replication)
         {
-            let backlog_bytes = core.server.config.backlog_bytes();
-            core.restore_replication_history(
-                position,
-                &tail.map(|tail| tail.read(backlog_bytes)).unwrap_or_default(),
-            );
+            let keeps_backlog = position.is_resumable || core.server.replication.is_replica();
+            let tail =
+                tail.filter(|_| keeps_backlog).map(|tail| tail.read(core.server.config.backlog_bytes()));
+            core.restore_replication_history(position, tail.unwrap_or_default());
         }
         if !core.server.config.aof.enabled {
             // The AOF is disabled. It was loaded only because it is more recent than the RDB file.

@@ -84,7 +84,7 @@ impl Job for RdbFile {
         core.server.load_disconnects(&self.loader);
         core.server.load_subscriptions(&self.loader);
         if let Some(position) = loaded_position(&self.loader) {
-            core.restore_replication_history(position, &[]);
+            core.restore_replication_history(position, Vec::new());
         }
         Ok(true)
     }

@@ -1,5 +1,6 @@
 //! Replays the commands of an AOF.
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
@@ -11,8 +12,13 @@ use pycluster_server::clients::{ClientKey, Session};
 use pycluster_server::persistence::aof::{CommandReader, PositionTracker, ReplayError};
 use pycluster_server::replication::UnappliedCommand;
 use pycluster_store::keyspace::ExpiryMode;
-use pycluster_system::clock::monotonic_us;
+use pycluster_system::clock::{ticks, ticks_to_ns};
 use pycluster_system::log_lines;
+
+/// A step ends with the first command that finishes after this time.
+const STEP_NS: u64 = 1_000_000;
+/// Keys or members freed between clock checks.
+const FREES_PER_CLOCK_CHECK: usize = 64;
 
 /// Parses commands from chunks of a file and executes them.
 ///
@@ -26,19 +32,21 @@ pub(super) struct Replay {
 struct CommandRunner {
     session: Session,
     reply: Reply,
-    transaction: Option<OpenTransaction>,
+    /// The transaction whose `EXEC` has not been read yet.
+    transaction: Option<Transaction>,
+    /// The commands that have yet to run, of the transaction whose `EXEC` has been read.
+    committed: Option<Transaction>,
     commands: u64,
     /// The command that was rejected, with its file offset or its transaction's file offset.
     rejected: Option<(u64, UnappliedCommand)>,
 }
 
-/// A transaction whose `EXEC` has not been read yet.
 #[derive(Default)]
-struct OpenTransaction {
+struct Transaction {
     /// The file offset of its `MULTI`.
     offset: u64,
     store: ArgStore,
-    commands: Vec<StoredArgs>,
+    commands: VecDeque<StoredArgs>,
 }
 
 impl Replay {
@@ -47,24 +55,39 @@ impl Replay {
         let key = ClientKey { index: u32::MAX, generation: 0 };
         let session = Session::new(0, key, -1, String::new(), String::new(), core.server.now);
         let reply = Reply::new(Protocol::Resp2);
-        let runner = CommandRunner { session, reply, transaction: None, commands: 0, rejected: None };
+        let runner =
+            CommandRunner { session, reply, transaction: None, committed: None, commands: 0, rejected: None };
         Self { reader: CommandReader::new(offset), runner }
     }
 
-    /// Consumes the next chunk and executes the commands that are now complete.
+    /// Executes the complete commands of the next chunk for about a millisecond. Returns the number of bytes
+    /// consumed.
     ///
     /// # Errors
     /// Returns [`ReplayError`] at the first malformed or [rejected](Self::take_rejected) command. All earlier
     /// commands have been executed.
-    pub(super) fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<(), ReplayError> {
+    pub(super) fn feed(&mut self, core: &mut Core, bytes: &[u8]) -> Result<usize, ReplayError> {
         // Expirations are logged as explicit deletions. If a key's deletion has not been read yet, the key
         // still existed when the command originally ran. A role change between two chunks resets the mode.
         core.keyspace.expiry_mode = ExpiryMode::Ignore;
-        let (runner, start_us) = (&mut self.runner, monotonic_us());
-        let result = self.reader.feed(bytes, &mut |offset, args| runner.handle_command(core, offset, args));
-        core.server.persistence.aof.rewrites.footprint.replay_us += monotonic_us() - start_us;
-        core.keyspace.compress_loaded(bytes.len());
-        result
+        let (runner, start_ticks) = (&mut self.runner, ticks());
+        let consumed_bytes = match runner.catch_up(core, start_ticks) {
+            Ok(true) => self.reader.feed_while(bytes, |offset, args| {
+                runner.handle_command(core, offset, args)?;
+                runner.catch_up(core, start_ticks)
+            })?,
+            Ok(false) => 0,
+            Err(reason) => return Err(ReplayError { offset: self.reader.offset(), reason }),
+        };
+        core.server
+            .record_replay_step(&core.keyspace, ticks_to_ns(ticks().wrapping_sub(start_ticks)) / 1_000);
+        core.keyspace.compress_loaded(consumed_bytes);
+        Ok(consumed_bytes)
+    }
+
+    /// Returns true if consumed commands have yet to run, so [`feed`](Self::feed) must be called again.
+    pub(super) fn has_queued_commands(&self) -> bool {
+        self.runner.committed.is_some()
     }
 
     /// Returns the end of the last complete command, or the start of the unfinished transaction. Later bytes
@@ -117,23 +140,39 @@ impl Replay {
 }
 
 impl CommandRunner {
+    /// Runs the committed transaction, and frees deleted values before each command, so that they do not pile up.
+    /// Returns false if the step's time has run out.
+    fn catch_up(&mut self, core: &mut Core, start_ticks: u64) -> Result<bool, String> {
+        while ticks_to_ns(ticks().wrapping_sub(start_ticks)) < STEP_NS {
+            if core.keyspace.has_lazy_free_pending() {
+                core.keyspace.free_step(FREES_PER_CLOCK_CHECK);
+                continue;
+            }
+            let Some(mut queued) = self.committed.take() else { return Ok(true) };
+            if let Some(stored) = queued.commands.pop_front() {
+                self.apply(core, queued.offset, queued.store.get(stored))?;
+                self.committed = Some(queued).filter(|queued| !queued.commands.is_empty());
+            }
+        }
+        Ok(false)
+    }
+
     fn handle_command(&mut self, core: &mut Core, offset: u64, args: Args<'_>) -> Result<(), String> {
         let name = args.get(0);
         if name.eq_ignore_ascii_case(b"MULTI") {
             if self.transaction.is_some() {
                 return Err("MULTI within MULTI".to_owned());
             }
-            self.transaction = Some(OpenTransaction { offset, ..OpenTransaction::default() });
+            self.transaction = Some(Transaction { offset, ..Transaction::default() });
             return Ok(());
         }
         if name.eq_ignore_ascii_case(b"EXEC") {
-            let queued = self.transaction.take().ok_or("EXEC without MULTI")?;
-            let OpenTransaction { offset, store, commands } = queued;
-            return commands.iter().try_for_each(|stored| self.apply(core, offset, store.get(*stored)));
+            self.committed = Some(self.transaction.take().ok_or("EXEC without MULTI")?);
+            return Ok(());
         }
         match &mut self.transaction {
             Some(queued) => {
-                queued.commands.push(queued.store.push(args));
+                queued.commands.push_back(queued.store.push(args));
                 Ok(())
             }
             None => self.apply(core, offset, args),
@@ -201,10 +240,20 @@ mod tests {
         bytes
     }
 
+    /// Replays all of `bytes`, and returns the number of steps.
+    fn feed_all(replay: &mut Replay, node: &mut Node, mut bytes: &[u8]) -> Result<usize, ReplayError> {
+        let mut steps = 0;
+        while !bytes.is_empty() || replay.has_queued_commands() {
+            bytes = &bytes[replay.feed(&mut node.core, bytes)?..];
+            steps += 1;
+        }
+        Ok(steps)
+    }
+
     fn replay_chunks(chunks: &[&[u8]]) -> (Node, Result<Replay, ReplayError>) {
         let mut node = Node::standalone();
         let mut replay = Replay::new(&node.core, 0);
-        let result = chunks.iter().try_for_each(|chunk| replay.feed(&mut node.core, chunk));
+        let result = chunks.iter().try_for_each(|chunk| feed_all(&mut replay, &mut node, chunk).map(drop));
         (node, result.map(|()| replay))
     }
 
@@ -245,6 +294,37 @@ mod tests {
                 .calls,
             0
         );
+    }
+
+    /// Returns the command that creates a sorted set, whose union takes several steps' time.
+    fn large_sorted_set() -> String {
+        (0..50_000).fold("ZADD z".to_owned(), |line, number| line + &format!(" {number} m{number}"))
+    }
+
+    #[test]
+    fn replay_yields_after_each_slow_command_even_in_a_transaction() {
+        let (mut node, replay) = replay_chunks(&[&encode_aof(&[&large_sorted_set()])]);
+        let mut replay = replay.unwrap();
+        let bytes = encode_aof(&[
+            "ZUNIONSTORE a 2 z z",
+            "MULTI",
+            "ZUNIONSTORE b 2 a z",
+            "ZUNIONSTORE c 2 b z",
+            "ZUNIONSTORE d 2 c z",
+            "EXEC",
+        ]);
+        assert!(feed_all(&mut replay, &mut node, &bytes).unwrap() >= 4);
+        node.expect(&[("ZSCORE d m1", "$1\r\n5\r\n")]);
+    }
+
+    #[test]
+    fn deleted_values_are_freed_before_the_next_command() {
+        let create = large_sorted_set();
+        for delete in ["UNLINK z", "FLUSHALL ASYNC", "SET z 1"] {
+            let (node, replay) =
+                replay_chunks(&[&encode_aof(&[&create, "MULTI", delete, "SET a 1", "EXEC"])]);
+            assert!(replay.is_ok() && !node.core.keyspace.has_lazy_free_pending(), "{delete}");
+        }
     }
 
     #[test]
@@ -295,9 +375,9 @@ mod tests {
         let (mut node, replay) = replay_chunks(&[&encode_aof(&["SET a 5 PXAT 1000"])]);
         let mut replay = replay.unwrap();
         node.core.set_primary("127.0.0.1", 1);
-        replay.feed(&mut node.core, &encode_aof(&["INCR a"])).unwrap();
+        feed_all(&mut replay, &mut node, &encode_aof(&["INCR a"])).unwrap();
         node.core.become_primary();
-        replay.feed(&mut node.core, &encode_aof(&["RENAME a b", "PERSIST b"])).unwrap();
+        feed_all(&mut replay, &mut node, &encode_aof(&["RENAME a b", "PERSIST b"])).unwrap();
         node.expect(&[("GET b", "$1\r\n6\r\n")]);
     }
 

@@ -198,6 +198,16 @@ impl Core {
             | self.run_defragmentation_slice(footprint, is_idle)
     }
 
+    /// Defragments for one slice if a round is due, and returns true if the round continues. A replay fragments the memory faster
+    /// than clients do, so it waits for the round.
+    pub fn defragment_during_replay(&mut self) -> bool {
+        let footprint = self.measure_footprint();
+        self.continue_or_begin_round(footprint) && {
+            self.defragment_for(self.server.config.defragmentation.cycle_us.unsigned_abs());
+            self.keyspace.is_defragmenting()
+        }
+    }
+
     fn run_defragmentation_slice(&mut self, footprint: Footprint, is_idle: bool) -> bool {
         if !self.continue_or_begin_round(footprint) {
             return false;

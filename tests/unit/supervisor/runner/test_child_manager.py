@@ -1,5 +1,6 @@
 """When the supervisor restarts and probes a crashed node."""
 
+from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,8 @@ import trio
 
 from pycluster.supervisor.changes.options.up_options import UpOptions
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.monitoring.connections.exchange import ProbeError
+from pycluster.supervisor.monitoring.connections.probe import PROBE_TIMEOUT_S
 from pycluster.supervisor.runner import child_manager
 from pycluster.supervisor.runner.child_manager import (
     FAILOVER_HEAD_START_MS,
@@ -52,7 +55,8 @@ async def test_restart_waits_for_the_failover_unless_writes_need_the_node(
     async def fork(*_args: Any, **_options: Any) -> SimpleNamespace:
         """Start a process. The first one exits immediately."""
         forks_s.append(trio.current_time())
-        return SimpleNamespace(pid=1, wait_for_exit=trio.sleep_forever if child.restarts else AsyncMock())
+        wait_for_exit = trio.sleep_forever if child.restarts else AsyncMock()
+        return SimpleNamespace(pid=1, wait_for_exit=wait_for_exit, cpu_ticks=lambda: 0)
 
     async def probe_node(_target: object) -> None:
         probes_s.append(trio.current_time())
@@ -65,3 +69,35 @@ async def test_restart_waits_for_the_failover_unless_writes_need_the_node(
         await manager.supervise(child)
     assert forks_s == pytest.approx([0, fork_ms / 1_000])
     assert probes_s == pytest.approx([probe_ms / 1_000])
+
+
+@pytest.mark.parametrize(
+    ("probe_s", "ticks_per_probe", "is_loading"),
+    [
+        pytest.param(PROBE_TIMEOUT_S, 100, True, id="slow command"),
+        pytest.param(PROBE_TIMEOUT_S, 0, False, id="hung"),
+        pytest.param(0, 1, False, id="not listening"),
+    ],
+)
+async def test_silent_node_counts_as_loading_only_if_it_listens_and_uses_cpu_time(
+    probe_s: float,
+    ticks_per_probe: int,
+    is_loading: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    autojump_clock: trio.abc.Clock,
+) -> None:
+    config = UpOptions(nodes=1, replicas=0, port=7000).new_config()
+    child = Child(name="7000", plan=config.nodes[0])
+    process = Mock(pid=1, wait_for_exit=trio.sleep_forever, cpu_ticks=count(step=ticks_per_probe).__next__)
+
+    async def probe_node(_target: object) -> None:
+        await trio.sleep(probe_s)
+        raise ProbeError("no reply")
+
+    monkeypatch.setattr(child_manager, "probe_node", probe_node)
+    forker = Mock(fork=AsyncMock(return_value=process))
+    manager = ChildManager(ClusterDirectory(tmp_path), config, forker, Mock(), Mock(), Mock(), AsyncMock())
+    with trio.move_on_after(3 * PROBE_TIMEOUT_S):
+        await manager.supervise(child)
+    assert child.is_loading == is_loading

@@ -95,7 +95,7 @@ fn data_loaded_from_disk_is_hidden_until_replicated() {
             host.core.set_primary("", 0);
         }
         let position = ReplicationInfo::from_id_and_offset("c".repeat(40), 1_000);
-        host.core.restore_replication_history(ReplicationInfo { db: Some(0), ..position }, b"");
+        host.core.restore_replication_history(ReplicationInfo { db: Some(0), ..position }, Vec::new());
         if starts_as_replica {
             assert_eq!(host.run(&mut client, "GET k"), "$-1\r\n");
             host.core.become_primary();

@@ -13,7 +13,7 @@ fn sample_position(db: Option<usize>) -> ReplicationInfo {
 #[test]
 fn restarted_primary_allows_partial_resync_only_up_to_its_loaded_offset() {
     let mut node = Node::standalone();
-    node.core.restore_replication_history(sample_position(None), b"0123456789");
+    node.core.restore_replication_history(sample_position(None), vec![b"0123".to_vec(), b"456789".to_vec()]);
     let replication = &node.core.server.replication;
     let (old, id) = ("a".repeat(40), replication.history.id.clone());
     assert_ne!(id, old);
@@ -30,7 +30,7 @@ fn restarted_primary_allows_partial_resync_only_up_to_its_loaded_offset() {
 fn restarted_replica_resumes_from_its_loaded_position() {
     let mut node = Node::standalone();
     node.core.set_primary("", 0);
-    node.core.restore_replication_history(sample_position(Some(3)), b"");
+    node.core.restore_replication_history(sample_position(Some(3)), Vec::new());
     let server = &node.core.server;
     assert_eq!(server.replication.history, History::new("a".repeat(40)));
     assert_eq!((server.stream.log.end(), server.replication.upstream_db), (1_000, 3));
@@ -42,7 +42,7 @@ fn replica_needs_a_full_sync_if_its_file_lacks_the_streams_database() {
     for db in [None, Some(0)] {
         let mut node = Node::standalone();
         node.core.set_primary("", 0);
-        node.core.restore_replication_history(sample_position(db), b"");
+        node.core.restore_replication_history(sample_position(db), Vec::new());
         assert_eq!(node.core.server.replication.needs_full_sync, db.is_none());
     }
 }
@@ -55,7 +55,7 @@ fn replica_adopts_the_primarys_history_exactly_at_the_promotion_offset() {
     for split in 0..stream.len() {
         let mut host = TestServer::standalone();
         host.core.set_primary("", 0);
-        host.core.restore_replication_history(sample_position(Some(0)), b"");
+        host.core.restore_replication_history(sample_position(Some(0)), Vec::new());
         let (replication_id, data_version, version_since) = ("b".repeat(40), Some(8), Some(since));
         let handshake = Handshake { replication_id, offset: 0, full: false, data_version, version_since };
         let mut primary = host.attach_primary(handshake, &stream.as_bytes()[..split]);
@@ -88,8 +88,10 @@ fn offset_advances_without_a_backlog_when_there_are_no_replicas() {
     node.run("SET a 1");
     let before = node.core.server.replication_info(&node.core.keyspace);
     assert_eq!((before.offset, before.is_resumable), (1, false));
-    node.core
-        .restore_replication_history(ReplicationInfo { is_resumable: false, ..sample_position(None) }, b"");
+    node.core.restore_replication_history(
+        ReplicationInfo { is_resumable: false, ..sample_position(None) },
+        Vec::new(),
+    );
     assert!(!node.core.server.replication.has_backlog && !node.core.server.stream.is_enabled());
     node.run("MSET a 2 b 3");
     let position = node.core.server.replication_info(&node.core.keyspace);

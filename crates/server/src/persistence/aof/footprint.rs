@@ -1,4 +1,5 @@
-//! Estimates what the AOF costs in disk space and replay time, and decides when a rewrite must free space.
+//! Estimates what the AOF costs in disk space, and in time and memory at the next start. Decides when a rewrite
+//! must reduce that cost.
 
 /// A smaller log is not worth a rewrite.
 pub(super) const SMALL_LOG_BYTES: u64 = 1 << 20;
@@ -8,6 +9,15 @@ const REWRITE_BYTES_MIN: u64 = 16 << 10;
 /// nodes share the volume, their logs thus shrink with the free space.
 const SNAPSHOTS_MARGIN: u64 = 4;
 const FREED_BYTES_MARGIN: u64 = 8;
+/// A replay may take two seconds, or 20 s per GB of data, which is several times the cost of a rewrite.
+const REPLAY_US_MIN: u64 = 2_000_000;
+const MEMORY_BYTES_PER_REPLAY_US: u64 = 50;
+/// In addition to the current data, a load may take as much again, but only this fraction of the spare memory,
+/// because all nodes of a host load at once.
+const SPARE_MEMORY_DIVISOR: u64 = 32;
+/// The host's reserve covers an excess of this size, or of this fraction of the data.
+const LOAD_EXCESS_BYTES_MIN: u64 = 8 << 20;
+const LOAD_EXCESS_DIVISOR: u64 = 16;
 
 /// The sizes of the AOF and of the data, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -28,8 +38,13 @@ pub struct Footprint {
     pub(crate) measured_at_us: u64,
     /// The time that the logged commands have taken, which their replay would take again.
     pub replay_us: u64,
-    /// The total time of all write commands at the last sample.
-    sampled_write_us: u64,
+    /// The total time of all write commands, and the end of the stream, at the last sample.
+    sampled: (u64, u64),
+    /// The peak size of the data since the base, which a load would reach again, and since the latest rewrite
+    /// began its snapshot.
+    peak_bytes: (u64, u64),
+    /// The earliest time of the next call of `is_load_costly`, on the monotonic clock.
+    pub(crate) next_check_us: u64,
     /// The keyspace's memory when the base was written or loaded.
     base_memory_bytes: Option<u64>,
     /// The keyspace's memory and `replay_us` when the latest rewrite began its snapshot.
@@ -48,14 +63,31 @@ struct Attempt {
 
 impl Footprint {
     /// Records the keyspace's memory, and the total time of all write commands, which `CONFIG RESETSTAT` resets.
-    pub(crate) fn sample(&mut self, memory_bytes: u64, write_us: u64) {
+    /// That time does not count while nothing is logged, as with `SORT` without `STORE`.
+    pub(crate) fn sample(&mut self, memory_bytes: u64, write_us: u64, stream_end: u64) {
         self.base_memory_bytes.get_or_insert(memory_bytes);
-        self.replay_us += write_us.checked_sub(self.sampled_write_us).unwrap_or(write_us);
-        self.sampled_write_us = write_us;
+        let (previous_us, previous_end) = std::mem::replace(&mut self.sampled, (write_us, stream_end));
+        if stream_end != previous_end {
+            self.replay_us += write_us.checked_sub(previous_us).unwrap_or(write_us);
+        }
+    }
+
+    /// Records the size of the data, without the buffers that a load does not need.
+    pub(crate) fn record_data_size(&mut self, data_bytes: u64) {
+        self.peak_bytes = (self.peak_bytes.0.max(data_bytes), self.peak_bytes.1.max(data_bytes));
+    }
+
+    /// Returns whether loading the AOF would take much more time or memory than loading a snapshot of `data_bytes`.
+    pub(crate) fn is_load_costly(&self, data_bytes: u64, measure_spare_bytes: impl FnOnce() -> u64) -> bool {
+        let excess_bytes = self.peak_bytes.0.saturating_sub(data_bytes);
+        self.replay_us > REPLAY_US_MIN.max(data_bytes / MEMORY_BYTES_PER_REPLAY_US)
+            || excess_bytes > LOAD_EXCESS_BYTES_MIN.max(data_bytes / LOAD_EXCESS_DIVISOR)
+                && excess_bytes > data_bytes.min(measure_spare_bytes() / SPARE_MEMORY_DIVISOR)
     }
 
     pub(crate) fn begin_snapshot(&mut self, memory_bytes: u64) {
         self.at_snapshot = (memory_bytes, self.replay_us);
+        self.peak_bytes.1 = 0;
     }
 
     /// Records that the snapshot has become the base.
@@ -64,6 +96,7 @@ impl Footprint {
         self.base_memory_bytes = Some(memory_bytes);
         self.is_error_incurable = self.attempt.take().is_some_and(|attempt| attempt.had_write_error);
         self.replay_us -= replay_us;
+        self.peak_bytes.0 = self.peak_bytes.1;
     }
 
     /// Estimates a new base from the current one and the change in memory since.
@@ -169,7 +202,7 @@ mod tests {
     #[test]
     fn snapshot_estimate_follows_the_memory() {
         let mut footprint = Footprint::default();
-        footprint.sample(300, 0);
+        footprint.sample(300, 0, 0);
         let estimates = [30, 300, 320, 900].map(|memory| footprint.sizes(100, 150, memory).snapshot_bytes);
         assert_eq!(estimates, [10, 100, 120, 150]);
     }
@@ -177,11 +210,55 @@ mod tests {
     #[test]
     fn replay_time_covers_the_commands_since_the_base_despite_resetstat() {
         let mut footprint = Footprint::default();
-        footprint.sample(0, 500);
+        footprint.sample(0, 500, 1);
         footprint.begin_snapshot(0);
-        footprint.sample(0, 530);
+        footprint.sample(0, 530, 2);
         footprint.install_base();
-        footprint.sample(0, 7);
+        footprint.sample(0, 7, 3);
+        // These commands have logged nothing.
+        footprint.sample(0, 900, 3);
         assert_eq!(footprint.replay_us, 37);
+    }
+
+    #[test]
+    fn tolerated_replay_time_grows_with_the_data() {
+        for (data_mib, replay_s, is_costly) in
+            [(10, 1, false), (10, 3, true), (1_000, 15, false), (1_000, 25, true)]
+        {
+            let footprint = Footprint { replay_us: replay_s * 1_000_000, ..Footprint::default() };
+            assert_eq!(
+                footprint.is_load_costly(data_mib * MIB, || 0),
+                is_costly,
+                "{data_mib} MiB, {replay_s} s"
+            );
+        }
+    }
+
+    #[test]
+    fn tolerated_peak_shrinks_with_the_spare_memory() {
+        for (peak_mib, data_mib, spare_mib, is_costly) in [
+            (8, 1, 0, false),
+            (20, 1, 64_000, true),
+            (1_000, 600, 64_000, false),
+            (1_000, 400, 64_000, true),
+            (1_000, 900, 1_000, true),
+            (1_000, 950, 0, false),
+        ] {
+            let mut footprint = Footprint::default();
+            footprint.record_data_size(peak_mib * MIB);
+            let result = footprint.is_load_costly(data_mib * MIB, || spare_mib * MIB);
+            assert_eq!(result, is_costly, "{peak_mib} to {data_mib} MiB with {spare_mib} MiB spare");
+        }
+    }
+
+    #[test]
+    fn peak_counts_until_a_later_snapshot_has_become_the_base() {
+        let mut footprint = Footprint::default();
+        footprint.record_data_size(900 * MIB);
+        footprint.begin_snapshot(0);
+        footprint.record_data_size(100 * MIB);
+        assert!(footprint.is_load_costly(100 * MIB, || 0));
+        footprint.install_base();
+        assert!(!footprint.is_load_costly(100 * MIB, || 0) && footprint.is_load_costly(MIB, || 0));
     }
 }

@@ -125,7 +125,21 @@ impl CommandReader {
     /// Returns [`ReplayError`] at the first malformed or rejected command, or wrong checksum. All earlier
     /// commands have been handled.
     pub fn feed(&mut self, bytes: &[u8], handle: &mut Handler<'_>) -> Result<(), ReplayError> {
-        let mut pending = std::mem::take(&mut self.pending);
+        self.feed_while(bytes, |offset, args| handle(offset, args).map(|()| true)).map(drop)
+    }
+
+    /// Like [`feed`](Self::feed), but stops after a command for which `handle` returns false. Returns the number of
+    /// bytes consumed.
+    ///
+    /// # Errors
+    /// See [`feed`](Self::feed).
+    pub fn feed_while(
+        &mut self,
+        mut bytes: &[u8],
+        mut handle: impl FnMut(u64, Args<'_>) -> Result<bool, String>,
+    ) -> Result<usize, ReplayError> {
+        let (mut pending, mut continues) = (std::mem::take(&mut self.pending), true);
+        let handle = |offset, args: Args<'_>| handle(offset, args).inspect(|result| continues = *result);
         if pending.is_empty() {
             let unconsumed = self.process_complete_commands(bytes, bytes, handle)?;
             pending.extend_from_slice(&bytes[unconsumed]);
@@ -138,13 +152,16 @@ impl CommandReader {
                 pending = Vec::new();
             }
         }
+        if !continues {
+            bytes = &bytes[..(self.offset - self.fed_offset) as usize];
+        }
         let end = self.fed_offset + bytes.len() as u64;
         // An incomplete annotation may turn out to be a checksum, which is not part of a segment.
         if pending.first() != Some(&b'#') {
             self.sum_until(end, bytes);
         }
         (self.pending, self.fed_offset) = (pending, end);
-        Ok(())
+        Ok(bytes.len())
     }
 
     /// Extends the segment to file offset `end` with bytes of the latest `chunk`.
@@ -176,13 +193,13 @@ impl CommandReader {
         Ok(())
     }
 
-    /// Handles all complete commands in `bytes`, which end with `chunk`. Returns the range that must be passed
-    /// again in front of the next chunk.
+    /// Handles the complete commands in `bytes`, which end with `chunk`, while `handle` returns true. Returns the
+    /// range that must be passed again in front of the next chunk.
     fn process_complete_commands(
         &mut self,
         bytes: &[u8],
         chunk: &[u8],
-        handle: &mut Handler<'_>,
+        mut handle: impl FnMut(u64, Args<'_>) -> Result<bool, String>,
     ) -> Result<Range<usize>, ReplayError> {
         let mut at = 0;
         loop {
@@ -211,9 +228,12 @@ impl CommandReader {
                 Ok(Progress::Complete { consumed }) => {
                     let result = handle(self.offset, self.parser.args(remaining));
                     self.parser.reset();
-                    result.map_err(|reason| self.error(reason))?;
+                    let continues = result.map_err(|reason| self.error(reason))?;
                     at += consumed;
                     self.offset += consumed as u64 + std::mem::take(&mut self.consumed_bytes);
+                    if !continues {
+                        return Ok(at..at);
+                    }
                 }
                 Ok(Progress::Incomplete { keep }) => {
                     self.consumed_bytes += (remaining.len() - keep) as u64;

@@ -12,6 +12,8 @@ const BACKOFF_INITIAL_S: u64 = 60;
 const BACKOFF_MAX_S: u64 = 3_600;
 /// The delay between attempts before the exponential backoff starts.
 const RETRY_DELAY_S: u64 = 1;
+/// Rewrites that only make the next load cheaper run for at most a third of the time.
+const DUTY_CYCLE_DIVISOR: i64 = 3;
 
 /// The state and statistics of AOF rewrites.
 #[derive(Debug)]
@@ -97,6 +99,12 @@ impl RewriteState {
         now.seconds_since(self.last_started_at) >= delay_s as i64
     }
 
+    /// Returns true if the last rewrite was long enough ago for one that only makes the next load cheaper.
+    pub(crate) fn cooldown_elapsed(&self, now: Now) -> bool {
+        let since_s = now.seconds_since(self.last_started_at);
+        self.last_duration_s.is_none_or(|duration_s| since_s >= DUTY_CYCLE_DIVISOR * (duration_s + 1))
+    }
+
     /// Records the outcome of the running rewrite.
     pub fn end(&mut self, succeeded: bool, now: Now) {
         self.last_duration_s = self.elapsed_s(now);
@@ -124,5 +132,15 @@ mod tests {
         }
         rewrites.end(true, Now::default());
         assert!(rewrites.backoff_elapsed(at(0)) && rewrites.last_succeeded);
+    }
+
+    #[test]
+    fn cooldown_grows_with_the_duration_of_the_last_rewrite() {
+        let mut rewrites = RewriteState::default();
+        let at = |seconds: u64| Now { unix_us: 0, monotonic_us: seconds * 1_000_000 };
+        assert!(rewrites.cooldown_elapsed(at(0)));
+        rewrites.begin(at(100));
+        rewrites.end(true, at(119));
+        assert!(!rewrites.cooldown_elapsed(at(159)) && rewrites.cooldown_elapsed(at(160)));
     }
 }

@@ -9,6 +9,9 @@ const RECENT_TRAFFIC_WINDOW_US: u64 = 1_000;
 /// The longest slice under client traffic, and the shortest slice that is worth running.
 const BUSY_SLICE_US: u64 = 300;
 const BUSY_SLICE_US_MIN: u64 = 20;
+/// After a gap of this length, such as a slow command, one slice gets the whole share of the gap. Short slices
+/// would starve the snapshot.
+const LONG_GAP_US: u64 = 10_000;
 /// The maximum credit and the maximum debt. The unit is a hundredth of a microsecond, so that percentages of
 /// short intervals are not rounded away.
 const CREDIT_MAX: i64 = 60_000;
@@ -43,6 +46,9 @@ impl Pacer {
             return if had_recent_traffic { RECENT_TRAFFIC_SLICE_US } else { IDLE_SLICE_US };
         }
         self.served_us = now_us;
+        if elapsed_us >= LONG_GAP_US {
+            return earned.unsigned_abs() / 100;
+        }
         let credit_us = u64::try_from(self.credit / 100).unwrap_or_default();
         if credit_us < BUSY_SLICE_US_MIN { 0 } else { credit_us.min(BUSY_SLICE_US) }
     }
@@ -89,6 +95,11 @@ mod tests {
                 "{granted_us} us for a share of {share} percent"
             );
         }
+    }
+
+    #[test]
+    fn slow_commands_do_not_starve_the_snapshot() {
+        assert!((150_000..300_000).contains(&simulate_second(25_000, true, 25)));
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! Measures the AOF's disk space and replay time, and rewrites it before its volume is full.
+//! Measures the AOF's costs, and rewrites it before its volume is full or its load needs too much time or memory.
 
 use pycluster_protocol::Flags;
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::clock::ticks_to_ns;
+use pycluster_system::spare_memory::SpareMemory;
 
-use crate::limits::memory::charged_bytes;
+use crate::limits::memory::{charged_bytes, counted_bytes};
 use crate::persistence::aof::Sizes;
 use crate::server::Server;
 
@@ -28,7 +29,7 @@ impl Server {
         if !self.persistence.aof.is_enabled() {
             return;
         }
-        let memory_bytes = charged_bytes(keyspace, self);
+        let (memory_bytes, data_bytes) = (charged_bytes(keyspace, self), counted_bytes(keyspace, self));
         let aof = &mut self.persistence.aof;
         // A script or a transaction is logged as its write commands, which have their own statistics.
         let commands = self.commands.registry.all().zip(&self.monitoring.stats.commands);
@@ -36,13 +37,35 @@ impl Server {
         let ticks = writes.map(|(_, stats)| stats.ticks).sum();
         let (total_bytes, has_write_error) = (aof.stats().current_bytes, aof.failure().is_some());
         let (footprint, now_us) = (&mut aof.rewrites.footprint, self.now.monotonic_us);
-        footprint.sample(memory_bytes, ticks_to_ns(ticks) / 1_000);
+        footprint.sample(memory_bytes, ticks_to_ns(ticks) / 1_000, self.stream.log.end());
+        footprint.record_data_size(data_bytes);
         if now_us >= footprint.measured_at_us + MEASUREMENT_INTERVAL_US
             && footprint.needs_measurement(total_bytes, has_write_error)
         {
             footprint.measured_at_us = now_us;
             aof.measure_space();
         }
+    }
+
+    /// Records a step of the replay, whose time and memory the next start would need again.
+    pub fn record_replay_step(&mut self, keyspace: &Keyspace, elapsed_us: u64) {
+        let data_bytes = counted_bytes(keyspace, self);
+        let footprint = &mut self.persistence.aof.rewrites.footprint;
+        footprint.replay_us += elapsed_us;
+        footprint.record_data_size(data_bytes);
+    }
+
+    /// Returns whether a rewrite should reduce the time or the memory of the next load.
+    pub(super) fn needs_rewrite_for_load(&mut self, keyspace: &Keyspace) -> bool {
+        let (rewrites, now_us) = (&mut self.persistence.aof.rewrites, self.now.monotonic_us);
+        if now_us < rewrites.footprint.next_check_us || !rewrites.cooldown_elapsed(self.now) {
+            return false;
+        }
+        rewrites.footprint.next_check_us = now_us + MEASUREMENT_INTERVAL_US;
+        let footprint = &self.persistence.aof.rewrites.footprint;
+        let fits = |sizes: Sizes| footprint.free_bytes.is_none_or(|bytes| bytes > sizes.snapshot_bytes);
+        self.aof_sizes(keyspace).is_some_and(fits)
+            && footprint.is_load_costly(counted_bytes(keyspace, self), || SpareMemory::read().spare_bytes())
     }
 
     /// Schedules a rewrite if space is short or a write has failed, unless automatic rewrites are disabled.

@@ -5,7 +5,7 @@ use std::io;
 use pycluster_store::keyspace::Keyspace;
 use pycluster_system::log_lines;
 
-use crate::limits::memory::charged_bytes;
+use crate::limits::memory::{charged_bytes, counted_bytes};
 use crate::persistence::aof::{BaseFormat, Event, SpaceNeed, aof_paths};
 use crate::persistence::disk::PageCachePolicy;
 use crate::persistence::snapshot::Purpose;
@@ -28,14 +28,15 @@ impl Core {
         }
     }
 
-    /// Schedules a rewrite if the AOF has grown enough, lacks a base, may have lost data in a failed fsync, or
-    /// is running out of space.
+    /// Schedules a rewrite if the AOF has grown enough, is costly to load, lacks a base, may have lost data in a
+    /// failed fsync, or is running out of space.
     pub fn schedule_rewrite_if_due(&mut self) {
         if self.server.persistence.aof.is_postponed() {
             prepare_rewrite(&self.keyspace, &mut self.server);
         }
         self.server.sample_aof_footprint(&self.keyspace);
         self.server.schedule_rewrite_for_space(&self.keyspace);
+        let is_costly = self.server.needs_rewrite_for_load(&self.keyspace);
         let Server { persistence, config, now, .. } = &mut self.server;
         let aof = &mut persistence.aof;
         if aof.rewrites.scheduled || aof.rewrites.is_running() || aof.failure().is_some() {
@@ -50,10 +51,9 @@ impl Core {
         let base_bytes = sizes.base_bytes.max(1);
         let growth_percent = u128::from(sizes.current_bytes) * 100 / u128::from(base_bytes);
         let threshold_percent = 100 + config.aof.rewrite_percentage as u128;
-        let grown = config.aof.rewrite_percentage > 0
-            && sizes.current_bytes > config.aof.rewrite_min_bytes
-            && growth_percent >= threshold_percent;
-        let wanted = grown || aof.rewrites.needs_repair || aof.awaits_first_rewrite();
+        let grown = sizes.current_bytes > config.aof.rewrite_min_bytes && growth_percent >= threshold_percent;
+        let is_due = config.aof.rewrite_percentage > 0 && (grown || is_costly);
+        let wanted = is_due || aof.rewrites.needs_repair || aof.awaits_first_rewrite();
         aof.rewrites.scheduled = wanted && aof.rewrites.backoff_elapsed(*now);
     }
 
@@ -93,8 +93,9 @@ fn advance_rewrite(keyspace: &mut Keyspace, server: &mut Server) {
     let aof = &mut server.persistence.aof;
     if let Some(path) = aof.begin_files(&server.stream.log, position, db) {
         server.sample_aof_footprint(keyspace);
-        let memory_bytes = charged_bytes(keyspace, server);
+        let (memory_bytes, data_bytes) = (charged_bytes(keyspace, server), counted_bytes(keyspace, server));
         server.persistence.aof.rewrites.footprint.begin_snapshot(memory_bytes);
+        server.persistence.aof.rewrites.footprint.record_data_size(data_bytes);
         let is_final = std::mem::take(&mut server.persistence.aof.rewrites.is_final);
         let cache = if is_final { PageCachePolicy::Keep } else { PageCachePolicy::Release };
         if let Err(error) = snapshots::begin_file_snapshot(keyspace, server, Purpose::Rewrite, path, cache) {

@@ -5,23 +5,28 @@ use pycluster_store::rdb::write::ReplicationInfo;
 use crate::replication::{History, Log, new_replication_id};
 use crate::server::Core;
 
-/// The tail is appended in chunks of this size, because the log only frees whole blocks.
-const CHUNK_BYTES: usize = 64 << 10;
+/// The scans of consecutive chunks overlap by more than the length of any command's name.
+const SCAN_OVERLAP_BYTES: usize = 64;
 
 impl Core {
     /// Adopts the replication history of the loaded data, so that nodes with the same history can use a
     /// partial resync.
     ///
     /// `position` is the exact position of the data, and `tail` is the known end of the stream up to that
-    /// position. A replica requests the rest from its primary. A primary switches to a new replication id,
+    /// position, in chunks that are freed one by one. A replica requests the rest from its primary. A primary switches to a new replication id,
     /// because other nodes may have more of the old history than the files had. Those nodes must not continue
     /// from there. If the data never had a replica, no backlog is kept.
-    pub fn restore_replication_history(&mut self, position: ReplicationInfo, tail: &[u8]) {
+    pub fn restore_replication_history(&mut self, position: ReplicationInfo, tail: Vec<Vec<u8>>) {
         let Self { keyspace, server, .. } = self;
         let Ok(offset) = u64::try_from(position.offset) else { return };
-        server.stream.log = Log::starting_at(offset.saturating_sub(tail.len() as u64));
-        tail.chunks(CHUNK_BYTES).for_each(|chunk| server.stream.log.append(chunk));
-        server.stream.log.extended_commands.scan_unparsed(tail, offset);
+        let (log, mut scanned) = (&mut server.stream.log, Vec::new());
+        *log = Log::starting_at(offset.saturating_sub(tail.iter().map(|chunk| chunk.len() as u64).sum()));
+        for chunk in tail {
+            log.append(&chunk);
+            scanned.drain(..scanned.len().saturating_sub(SCAN_OVERLAP_BYTES));
+            scanned.extend(chunk);
+            log.extended_commands.scan_unparsed(&scanned, offset);
+        }
         server.replication.is_from_files = true;
         server.mark_loaded_data_unconfirmed();
         let replication = &mut server.replication;

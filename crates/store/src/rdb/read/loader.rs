@@ -1,6 +1,7 @@
 //! An incremental parser for the records of an RDB snapshot.
 
 mod compressed;
+mod large_string;
 
 use super::context::{BuildContext, BuiltValue};
 use super::cursor::{Cursor, Step, StopReason};
@@ -141,7 +142,9 @@ impl Loader {
             if taken < missing {
                 return Ok(at);
             }
-            self.retry_pending(target)?;
+            if !self.store_large_string(target)? {
+                self.retry_pending(target)?;
+            }
         }
         // Compute the checksum over long runs of bytes, which is much faster than updating it after each
         // step.
