@@ -51,6 +51,7 @@ def test_restore_settings_applies_cache_size_and_per_port_settings(command_line:
         "maxmemory-policy": "noeviction",
         "eviction-protect": "job:*",
         "save": "900 1",
+        "appendonly": "yes",
     }
 
 
