@@ -1,6 +1,6 @@
 """The cache side of a follower: deletes tags, and renews the leases that state how fresh the tags are.
 
-A failover, a restart from older files or a restore can undo deletions that the cluster has confirmed. Each
+A forced failover, a restart from older files or a restore can undo deletions that have been answered. Each
 write to a partition therefore also advances the follower's *cursor* in that partition. If the cursor is not
 where the follower left it, the follower no longer extends the lease, but starts a new generation. It keeps
 the generation only if another follower has covered the gap.
@@ -20,7 +20,7 @@ from pycluster.client.patterns.freshness.subscription import (
     FollowedTable,
     Subscription,
 )
-from pycluster.client.patterns.steps.scripts import Script
+from pycluster.client.patterns.steps.scripts import AWAIT_DELETION_LUA, Script
 from pycluster.client.patterns.steps.steps import SendAll, Steps
 from pycluster.client.patterns.values.envelope import PROTECTED_PREFIX
 from pycluster.runtime import clock
@@ -76,6 +76,7 @@ _WRITE_SCRIPT: Final = Script(
     f"""
 local cursor = redis.call('GET', KEYS[2])
 for first = 2, #KEYS, 1000 do redis.call('UNLINK', unpack(KEYS, first, math.min(first + 999, #KEYS))) end
+if #KEYS > 2 then {AWAIT_DELETION_LUA} end
 if ARGV[1] ~= '' and cursor ~= ARGV[1] and cursor ~= ARGV[2] then return '{_GAP.decode()}' end
 redis.call('SET', KEYS[2], ARGV[2], 'PX', {LEASE_TTL_MS})
 if #ARGV == 2 then return 'deleted' end

@@ -16,7 +16,7 @@ class Consistency(enum.Enum):
     """The values of the settings `consistency` and `consistency-default`."""
 
     EVENTUAL = "eventual"
-    """A write waits for no replica."""
+    """A write waits for no replica, except for a deletion while `consistency-default` is `deletions`."""
     REPLICATED = "replicated"
     """A write waits for one in-sync replica on another host, if the committed in-sync set has one."""
     ACKNOWLEDGED = "acknowledged"

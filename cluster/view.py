@@ -158,7 +158,7 @@ class NodeRecord:
         is_standby: The node is an up-to-date replica that is left out of the in-sync set, because it shares
             the primary's zone.
         maxmemory_bytes: The node's memory limit in the cluster map; 0 for none.
-        remote_in_sync: For a primary, the run ids of its in-sync replicas on other hosts. Unlike
+        remote_in_sync: The run ids of the shard's in-sync replicas outside its primary's host. Unlike
             `is_in_sync`, they come from the cluster map alone, so missing gossip cannot hide a replica.
         consistency: The mode of the node's shard; None if it is that of the primary's host.
         last_loss: For a primary, when its shard may have lost writes.

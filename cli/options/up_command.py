@@ -212,7 +212,7 @@ _PARAMETERS: tuple[Callable[[Any], Any], ...] = (
         "--consistency",
         type=click.Choice(["eventual", "acknowledged"]),
         help="Reply to a write immediately (eventual), or after replicas have acknowledged it.  "
-        "[default: eventual; a Redis port waits for a replica on another host, if it has one]",
+        "[default: eventual, but deletions and a Redis port's writes wait for a replica on another host]",
     ),
     click.option(
         "--ack-replicas",

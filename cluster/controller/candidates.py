@@ -1,9 +1,9 @@
 """Ranks the nodes of a shard by replication position to choose a new primary.
 
 In eventual mode, a replica is eligible for promotion if it has everything that the primary had one second
-before it failed. In the other modes it needs every answered write, and under `appendfsync always` it needs
-the primary's complete stream. The primary of a Redis port counts every answered write in its
-`up_to_date_offset`, because it answers only what its AOF has.
+before it failed, and every answered deletion. In the other modes it needs every answered write, and under
+`appendfsync always` it needs the primary's complete stream. The primary of a Redis port counts every answered
+write in its `up_to_date_offset`, because it answers only what its AOF has.
 
 Key counts and write times are compared only if a position is unknown, because a node has no files or an
 earlier release wrote them. Even then, a running in-sync replica or the restarted primary outranks any data at
@@ -138,6 +138,19 @@ def collect_candidates(
             for incarnation, data in reported.items()
             if _was_up_to_date(incarnation, data, shard, incarnations, rules, is_host_down)
         )
+        # Deletions wait for one of these members. Once several hosts are lost, waiting recovers nothing.
+        hosts = {member.node_id: member.host_id for member in members}
+        if remote := tuple(
+            each
+            for each in remote_replicas(shard, shard.in_sync_set, members)
+            if not (is_host_down and incarnations.is_host_down(hosts[each.node_id]))
+        ):
+            eligible &= incarnations_with_acked_writes(
+                attrs.evolve(shard, in_sync_set=remote),
+                reported,
+                incarnations,
+                attrs.evolve(rules, ack_replicas=1),
+            )
     end = None if shard.primary is None else incarnations.final_position_of(shard.primary)
     if end is not None and not rules.accepts_loss:
         # The primary's files have the data that such a replica may lack, or would lose in a crash.

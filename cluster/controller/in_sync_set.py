@@ -2,8 +2,8 @@
 
 In eventual mode, a replica joins the set when it is up to date. It is removed after it has lagged for a
 while, but only if the primary was healthy throughout: a hung primary also loses its replication links, and
-that is exactly when the replicas are needed. Locks wait for the members on other hosts, so these change
-through `set_handshake`.
+that is exactly when the replicas are needed. Deletions and locks wait for the members on other hosts, so
+these change through `set_handshake`, and leave at once if they stop or their host is lost.
 
 In acknowledged mode, a replica is removed only once enough of the other replicas have every acknowledged
 write. The primary reports when that is the case, and until then requires acknowledgements from both the old
@@ -67,11 +67,13 @@ class InSyncSetTracker:
         hosts = {member.node_id: member.host_id for member in members}
         up_to_date = {report.incarnation for report in incarnations.up_to_date_replicas(shard, members)}
         dropped = _departing_remote_replicas(shard, {*up_to_date, *shard.in_sync_set}, hosts, incarnations)
+        uses_handshake = shard.is_replicated or not ack_replicas
+        if uses_handshake and not incarnations.is_host_down(hosts[shard.primary_id]):
+            dropped |= {each for each in shard.in_sync_set if incarnations.is_host_down(hosts[each.node_id])}
         if shard.is_replicated:
             # A member keeps confirming writes while its own bus restarts or reconnects.
             confirming = primary_state.up_to_date_replicas or ()
             up_to_date |= {each for each in shard.in_sync_set if each.run_id in confirming}
-            dropped |= {each for each in shard.in_sync_set if incarnations.is_host_down(hosts[each.node_id])}
         up_to_date = {each for each in up_to_date - dropped if each.node_id != leaving}
         lagging = [incarnation for incarnation in shard.in_sync_set if incarnation not in up_to_date]
         if primary_report.is_unresponsive or hosts[shard.primary_id] in incarnations.silent_hosts:
@@ -101,7 +103,6 @@ class InSyncSetTracker:
                 # A member in a lost zone would keep the replicas in the primary's zone out of the set.
                 and not (cluster_map.has_zones and incarnations.is_host_down(hosts[incarnation.node_id]))
             }
-        uses_handshake = shard.is_replicated or not ack_replicas
         if uses_handshake:
             retained -= dropped
         eligible = up_to_date | retained

@@ -1,7 +1,7 @@
 """The handshake with the primary that precedes a change of the in-sync replicas on other hosts.
 
-One of these replicas has each granted lock, and in replicated mode each answered write. A change must
-preserve that:
+One of these replicas has each answered deletion and granted lock, and in replicated mode each answered write.
+A change must preserve that:
 
 1. The coordinator proposes the new set to the primary.
 2. The primary waits for both sets from then on, and reports when the new one has every answered write.

@@ -149,7 +149,7 @@ def _build_node_record(
         zone=zone,
         is_standby=is_standby,
         maxmemory_bytes=member.maxmemory_bytes,
-        remote_in_sync=tuple(each.run_id for each in cluster_map.remote_in_sync(shard)) if is_primary else (),
+        remote_in_sync=tuple(each.run_id for each in cluster_map.remote_in_sync(shard)),
         consistency=shard.mode.consistency,
         last_loss=shard.last_loss if is_primary else NO_LOSS,
         is_in_sync=any(

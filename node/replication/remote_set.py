@@ -15,7 +15,7 @@ class RemoteSet:
     Attributes:
         proposal: The proposal that was accepted for the current version of the shard's entry.
         is_confirmed: A proposed replica has every answered write, or the proposal is empty.
-        is_awaited: This node is a replica for which its primary's writes may wait.
+        is_awaited: This node is a replica for which its primary's replies may wait, until it leaves the set.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -29,7 +29,11 @@ class RemoteSet:
         """Apply this node's record in the view. Call this before the engine changes its role."""
         if not is_primary or (self.proposal and self.proposal.entry_version != record.entry_version):
             self.proposal, self.is_confirmed = None, False
-        self.is_awaited = record.is_replicated and record.is_in_sync
+        self.is_awaited = (
+            not is_primary
+            and record.run_id in record.remote_in_sync
+            and configured_mode(self._engine).consistency is not Consistency.ACKNOWLEDGED
+        )
         # A deposed primary keeps its old set. An empty set would release the replies that have to fail.
         self._primary = record if is_primary else None
         self._update_engine()
@@ -63,7 +67,8 @@ def configured_mode(engine: Engine) -> ShardMode:
     """Return the durability settings of a running engine."""
     names = ("consistency", CONSISTENCY_DEFAULT_SETTING, "appendonly", "appendfsync")
     consistency, default, appendonly, appendfsync = (engine.config_get(name)[name] for name in names)
+    is_replicated = (consistency, default) == (Consistency.EVENTUAL.value, Consistency.REPLICATED.value)
     return ShardMode(
-        consistency=Consistency(default if consistency == Consistency.EVENTUAL.value else consistency),
+        consistency=Consistency.REPLICATED if is_replicated else Consistency(consistency),
         fsync_always=(appendonly, appendfsync) == ("yes", "always"),
     )

@@ -51,8 +51,9 @@ def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
     stated = _stated_settings(config, plain_port, share)
     settings = with_persistence_default(stated, config.defaulted, plain_port)
     is_redis_store = is_redis_shard(config, plain_port) and not is_cache(settings.values)
-    is_eventual = settings.values.get("consistency", "").lower() == Consistency.EVENTUAL.value
-    if config.has_shard_defaults and is_redis_store and not is_eventual:
+    if settings.values.get("consistency", "").lower() == Consistency.EVENTUAL.value:
+        return settings.overridden(Source.DEFAULT, {CONSISTENCY_DEFAULT_SETTING: Consistency.EVENTUAL.value})
+    if config.has_shard_defaults and is_redis_store:
         return settings.overridden(
             Source.DEFAULT, {CONSISTENCY_DEFAULT_SETTING: Consistency.REPLICATED.value}
         )

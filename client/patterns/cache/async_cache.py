@@ -427,7 +427,7 @@ class AsyncCache:
                 async for key in client.scan_iter(deletion.glob, DELETE_BATCH_SIZE, deletion.type):
                     if deletion.add(key_text(key)):
                         await driver.run(deletion.delete_batch())
-                await driver.run(deletion.delete_batch())
+                await driver.run(deletion.finish_pass(client))
         finally:
             self.store.flights.forget()
             if self.near is not None:

@@ -423,7 +423,7 @@ class Cache:
                 for key in client.scan_iter(deletion.glob, DELETE_BATCH_SIZE, deletion.type):
                     if deletion.add(key_text(key)):
                         driver.run(deletion.delete_batch())
-                driver.run(deletion.delete_batch())
+                driver.run(deletion.finish_pass(client))
         finally:
             self.store.flights.forget()
             if self.near is not None:

@@ -11,8 +11,9 @@ from pycluster.client.errors import UsageError, WrongTypeError, raise_first_erro
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.errors import PatternError
+from pycluster.client.patterns.steps.confirmation import confirm_deletions
 from pycluster.client.patterns.steps.scan_deletion import ScanDeletion, escape_glob
-from pycluster.client.patterns.steps.scripts import Script, is_refused
+from pycluster.client.patterns.steps.scripts import AWAIT_DELETION_LUA, Script, is_refused
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
@@ -35,6 +36,7 @@ _LOAD_DURATION: Final = slice(12, 16)
 # A refresh gives a value the ID (0, N). Changing N keeps the value, but the refresh is not stored.
 _DELETE_SCRIPT: Final = Script(
     f"""
+{AWAIT_DELETION_LUA}
 local start = redis.pcall('GETRANGE', KEYS[1], 0, {HEADER_BYTES - 1})
 if #start < {HEADER_BYTES} or start:byte(1) ~= {MAGIC} then return 0 end
 local function has(flag) return start:byte(3) % (2 * flag) >= flag end
@@ -84,7 +86,9 @@ class ResultDeletion(ScanDeletion):
     def _delete(self, keys: list[str]) -> Steps[int]:
         replies = yield SendAll([_DELETE_SCRIPT.request([key]).replace(use_token=None) for key in keys])
         if any(map(is_refused, replies)):
-            return (yield from _delete_without_script(keys))
+            deleted = yield from _delete_without_script(keys)
+            yield from confirm_deletions(keys)
+            return deleted
         return sum(raise_first_error(replies))
 
 

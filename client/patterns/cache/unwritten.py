@@ -24,8 +24,9 @@ from pycluster.client.errors import (
 )
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.locks.shared_names import preserve_lock, release_deleted_lock
+from pycluster.client.patterns.steps.confirmation import confirm_deletions
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
-from pycluster.client.patterns.steps.scripts import Script, is_refused
+from pycluster.client.patterns.steps.scripts import AWAIT_DELETION_LUA, Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.envelope import (
     FLAG_JOURNALED,
@@ -148,6 +149,7 @@ return start
 )
 _DELETE_SCRIPT: Final = Script(
     f"""
+{AWAIT_DELETION_LUA}
 local start = redis.pcall('GETRANGE', KEYS[1], 0, 2)
 if #start < 3 or start:byte(1) ~= {MAGIC} or start:byte(3) % {2 * FLAG_UNWRITTEN} < {FLAG_UNWRITTEN} then
     return redis.call('UNLINK', KEYS[1])
@@ -299,9 +301,9 @@ def delete_outdated(keys: Collection[str]) -> Steps[None]:
     """Like :func:`delete_values`, but delete no locks or other data with the same names."""
     starts = yield SendAll([read_request("GETRANGE", key, 0, 0) for key in keys])
     raise_first_error([start for start in starts if not isinstance(start, WrongTypeError)])
-    yield from delete_values(
-        [key for key, start in zip(keys, starts, strict=True) if start == bytes([MAGIC])]
-    )
+    found = dict(zip(keys, starts, strict=True))
+    yield from delete_values([key for key, start in found.items() if start == bytes([MAGIC])])
+    yield from confirm_deletions([key for key, start in found.items() if start == b""])
 
 
 def format_entry_id(entry_id: EntryId) -> str:

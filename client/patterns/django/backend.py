@@ -398,7 +398,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type):
                 if deletion.add(key_text(key)):
                     self.run(deletion.delete_batch())
-            self.run(deletion.delete_batch())
+            self.run(deletion.finish_pass(client))
         return deletion.finish()
 
     async def _adelete_matching(
@@ -418,7 +418,7 @@ class Backend(BaseCache):  # type: ignore[misc]  # Django has no types
             async for key in client.scan_iter(deletion.glob, itersize or DELETE_BATCH_SIZE, deletion.type):
                 if deletion.add(key_text(key)):
                     await driver.run(deletion.delete_batch())
-            await driver.run(deletion.delete_batch())
+            await driver.run(deletion.finish_pass(client))
         return deletion.finish()
 
 

@@ -13,7 +13,7 @@ from pycluster.client.patterns.django.deletion import KeyDeletion
 from pycluster.client.patterns.django.near_registry import drop_all_copies
 from pycluster.client.patterns.django.plain_values import PlainValues
 from pycluster.client.patterns.steps.keys import key_text
-from pycluster.client.patterns.steps.scripts import is_refused
+from pycluster.client.patterns.steps.scripts import AWAIT_DELETION_LUA, is_refused
 from pycluster.client.patterns.steps.steps import SendAll, Steps
 from pycluster.client.patterns.values.envelope import FLAG_MULTIPART, FOREVER_MS, HEADER_BYTES, MAGIC
 from pycluster.client.protocol.command_table import WRITE
@@ -58,6 +58,7 @@ local function clear_page()
   return result
 end
 
+{AWAIT_DELETION_LUA}
 local is_done, result = pcall(clear_page)
 return is_done and result or tostring(type(result) == 'table' and result.err or result)
 """

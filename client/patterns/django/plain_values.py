@@ -28,9 +28,10 @@ from pycluster.client.patterns.locks.shared_names import (
     release_deleted_lock,
 )
 from pycluster.client.patterns.near.store import MISSING
+from pycluster.client.patterns.steps.confirmation import confirm_deletions
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, is_redis_py_lock_token
 from pycluster.client.patterns.steps.outages import raise_for_batch
-from pycluster.client.patterns.steps.scripts import Script, is_refused
+from pycluster.client.patterns.steps.scripts import AWAIT_DELETION_LUA, Script, is_refused
 from pycluster.client.patterns.steps.steps import Send, SendAll, Steps, read_request, write_request
 from pycluster.client.patterns.values.compare_and_set import CompareAndSet, Swap
 from pycluster.client.patterns.values.envelope import (
@@ -74,6 +75,7 @@ return total
 """Returns a large total as a string, because Lua's numbers are doubles."""
 _DELETE_SCRIPT: Final = Script(
     f"""
+{AWAIT_DELETION_LUA}
 if ARGV[2] then
     local marker = redis.pcall('GET', ARGV[1])
     if type(marker) == 'string' and marker ~= ARGV[2] then return 0 end
@@ -306,8 +308,10 @@ class PlainValues:
             raise_for_batch(markers, heads, None)
 
     def _find_values(self, keys: list[str]) -> Steps[list[str]]:
-        starts = zip(keys, (yield from self.read_starts(keys)), strict=True)
-        return [key for key, raw in starts if raw and (raw[0] == MAGIC or is_integer(raw))]
+        """Return the keys that hold values, once no failover can bring back the missing keys."""
+        starts = dict(zip(keys, (yield from self.read_starts(keys)), strict=True))
+        yield from confirm_deletions([key for key, raw in starts.items() if raw == b""])
+        return [key for key, raw in starts.items() if raw and (raw[0] == MAGIC or is_integer(raw))]
 
     def _preserve_locks(self, writes: Iterable[tuple[str, Any, Any]]) -> Steps[None]:
         """Preserve the overwritten locks, given each key with the replies to its SET and its probe."""

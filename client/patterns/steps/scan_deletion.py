@@ -4,8 +4,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import Final
 
+from pycluster.client.patterns.steps.confirmation import confirm_deletions
 from pycluster.client.patterns.steps.outages import AnyCluster
 from pycluster.client.patterns.steps.steps import Steps
+from pycluster.client.slots import hash_tag_for_slot
 
 DELETE_BATCH_SIZE: Final = 1_000
 """Number of keys deleted per batch."""
@@ -46,6 +48,16 @@ class ScanDeletion(ABC):
         keys, self._batch = self._batch, []
         if keys:
             self._deleted += yield from self._delete(keys)
+
+    def finish_pass(self, client: AnyCluster) -> Steps[None]:
+        """Delete the last batch, and wait until no failover can bring back a key that the scan has missed."""
+        yield from self.delete_batch()
+        slots = map(client._executor.router.slots.any_slot_of, client.primaries)
+        tags = [f"{{{hash_tag_for_slot(slot)}}}" for slot in slots if slot is not None]
+        # Any key of a shard will do. These are likely to be allowed for the user.
+        yield from confirm_deletions(
+            [tag + self.glob if "{" in self.glob else self.glob + tag for tag in tags]
+        )
 
     def finish(self) -> int:
         """Return the number of deleted values."""

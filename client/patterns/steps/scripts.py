@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
@@ -11,6 +11,9 @@ from pycluster.client.patterns.steps.steps import Send, SendAll, Steps
 from pycluster.client.protocol.command_table import IDEMPOTENT, WRITE
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument
+
+AWAIT_DELETION_LUA: Final = "if redis.await_deletion then redis.await_deletion() end"
+"""Makes a script's reply wait as the reply to DEL does, if the server can."""
 
 
 @attrs.frozen(eq=False)

@@ -104,6 +104,8 @@ pub(crate) fn replay_reply(call: &mut Call<'_>, request: &TokenRequest) -> Comma
     call.reply.raw(reply.as_bytes());
     // Replicating the record again makes the reply wait for replicas and for the disk, as the original did.
     store(call, &request, Some(reply), false);
+    // The record does not show whether the request has deleted a key.
+    call.server.await_deletion(call.session);
     Ok(())
 }
 

@@ -45,6 +45,8 @@ pub struct ReplicationSettings {
     /// The node belongs to a Redis port that is a store (`consistency-default replicated`), so it answers a write
     /// only once the write is in the AOF.
     pub is_replicated_by_default: bool,
+    /// False if the user has chosen eventual mode (`consistency-default eventual`).
+    pub confirms_deletions: bool,
     /// The number of replicas that must acknowledge a write before its reply is sent, and the timeout for
     /// those acknowledgements in milliseconds (0 derives it from the node timeout).
     pub ack_replicas: i64,
@@ -69,6 +71,7 @@ impl Default for ReplicationSettings {
             announce_port: 0,
             consistency: Consistency::Eventual,
             is_replicated_by_default: false,
+            confirms_deletions: true,
             ack_replicas: 1,
             ack_timeout_ms: 0,
         }

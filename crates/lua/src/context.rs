@@ -25,6 +25,10 @@ pub enum YieldReason {
     Checkpoint,
     /// The script requests the times of the shard's last data loss. The reply is an array of two integers.
     LastLoss,
+    /// The script's reply must wait like that of a deletion. The reply is null.
+    AwaitDeletion,
+    /// The script checks whether the node is a cache with the default persistence. The reply is 1 or null.
+    SavesOnlyAtStop,
     /// The script has used up its time slice.
     SliceExpired,
     /// The script has finished.

@@ -43,10 +43,24 @@ pub(crate) fn checkpoint(stack: &mut Stack<'_>) -> NativeResult {
 
 /// `server.last_loss()`: returns the Unix times in milliseconds of the shard's last data loss and last rollback.
 pub(crate) fn last_loss(stack: &mut Stack<'_>) -> NativeResult {
+    yield_without_args(stack, YieldReason::LastLoss)
+}
+
+/// `server.await_deletion()`: makes the script's reply wait as the reply to `DEL` does.
+pub(crate) fn await_deletion(stack: &mut Stack<'_>) -> NativeResult {
+    yield_without_args(stack, YieldReason::AwaitDeletion)
+}
+
+/// `server.saves_only_at_stop()`: returns a true value in a cache with the default persistence.
+pub(crate) fn saves_only_at_stop(stack: &mut Stack<'_>) -> NativeResult {
+    yield_without_args(stack, YieldReason::SavesOnlyAtStop)
+}
+
+fn yield_without_args(stack: &mut Stack<'_>, step: YieldReason) -> NativeResult {
     // A request has at least one argument.
     stack.set_len(0);
     stack.push_bytes(b"");
-    if yield_request(stack, YieldReason::LastLoss)? { Ok(1) } else { Err(RaisedError::Value) }
+    if yield_request(stack, step)? { Ok(1) } else { Err(RaisedError::Value) }
 }
 
 /// Suspends the script so that the host handles the command given by the Lua arguments, then pushes the

@@ -7,7 +7,9 @@ use pycluster_system::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Vers
 
 use super::error::push_error_table;
 use super::function::{NativeFunction, NativeResult};
-use super::server_call::{acl_check_cmd, call, checkpoint, last_loss, pcall};
+use super::server_call::{
+    acl_check_cmd, await_deletion, call, checkpoint, last_loss, pcall, saves_only_at_stop,
+};
 use super::stack::{GLOBALS_INDEX, LuaType, Stack};
 
 /// The API available to both EVAL scripts and library functions.
@@ -24,6 +26,8 @@ const FUNCTIONS: &[(&str, NativeFunction)] = &[
     ("await_replica", await_replica),
     ("checkpoint", checkpoint),
     ("last_loss", last_loss),
+    ("await_deletion", await_deletion),
+    ("saves_only_at_stop", saves_only_at_stop),
 ];
 
 /// The API available only to EVAL scripts.

@@ -18,7 +18,7 @@ fn run(interpreter: &mut Interpreter, code: &str) -> String {
         match interpreter.resume() {
             YieldReason::Done => break,
             YieldReason::SliceExpired => interpreter.abort("ERR too long"),
-            YieldReason::Call | YieldReason::AclCheck | YieldReason::Checkpoint | YieldReason::LastLoss => {
+            _ => {
                 let (args, mut reply) = interpreter.request_and_reply_buffers();
                 reply.array(args.args().len());
                 args.args().iter_from(0).for_each(|arg| reply.bulk(arg));
@@ -70,10 +70,7 @@ fn long_running_script_is_preempted_and_cannot_catch_its_abort() {
                     interpreter.begin_time_slice(1_000.0);
                 }
                 YieldReason::Done => break,
-                YieldReason::Call
-                | YieldReason::AclCheck
-                | YieldReason::Checkpoint
-                | YieldReason::LastLoss => interpreter.request_and_reply_buffers().1.ok(),
+                _ => interpreter.request_and_reply_buffers().1.ok(),
             }
         }
         let failure = interpreter.finish(&mut Reply::default()).unwrap_err();

@@ -37,8 +37,10 @@ def _consistency_rank(config: ClusterConfig, port: int) -> int:
     values = shard_settings(config, port).values
     if values.get("consistency", "").lower() == Consistency.ACKNOWLEDGED.value:
         return 2
-    # Replicated mode has no effect on a single host.
-    return int(CONSISTENCY_DEFAULT_SETTING in values and bool(config.bus_port))
+    # On a single host, neither writes nor deletions wait for a replica by default.
+    return int(
+        values.get(CONSISTENCY_DEFAULT_SETTING) != Consistency.EVENTUAL.value and bool(config.bus_port)
+    )
 
 
 def _durability_risks(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[str]:

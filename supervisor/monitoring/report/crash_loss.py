@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING
+from pycluster.cluster.shard_mode import CONSISTENCY_DEFAULT_SETTING, Consistency
 from pycluster.runtime.shard_kind import PERSISTENCE_DEFAULT_SETTING, is_cache, saves_only_at_stop
 from pycluster.supervisor.monitoring.report.limits import describe_ports
 from pycluster.supervisor.monitoring.report.report import NodeReport
@@ -18,7 +18,8 @@ _LOSS_BY_FSYNC = {
 def describe_crash_loss(settings: Mapping[str, str], *, has_aof: bool) -> str:
     """Describe a node by the settings that it was assigned, and by whether it currently has an AOF."""
     fsync = settings.get("appendfsync", "everysec").lower()
-    if has_aof and fsync != "always" and CONSISTENCY_DEFAULT_SETTING in settings:
+    is_replicated = settings.get(CONSISTENCY_DEFAULT_SETTING) == Consistency.REPLICATED.value
+    if has_aof and fsync != "always" and is_replicated:
         loss = f"loses nothing, and a power failure {_LOSS_BY_FSYNC[fsync]} (append-only file)"
     elif has_aof:
         loss = f"loses {_LOSS_BY_FSYNC[fsync]} (append-only file)"

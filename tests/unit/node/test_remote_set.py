@@ -74,6 +74,7 @@ def test_demotion_does_not_release_the_waiting_replies() -> None:
     ("settings", "consistency"),
     [
         ({}, Consistency.EVENTUAL),
+        ({"consistency-default": "eventual"}, Consistency.EVENTUAL),
         ({"consistency-default": "replicated"}, Consistency.REPLICATED),
         ({"consistency-default": "replicated", "consistency": "acknowledged"}, Consistency.ACKNOWLEDGED),
     ],
@@ -81,3 +82,16 @@ def test_demotion_does_not_release_the_waiting_replies() -> None:
 def test_node_reports_its_effective_consistency(settings: dict[str, str], consistency: Consistency) -> None:
     with trial_engine(settings) as engine:
         assert configured_mode(engine) == ShardMode(consistency=consistency, fsync_always=False)
+
+
+@pytest.mark.parametrize(
+    ("run_id", "consistency", "is_awaited"),
+    [(MEMBER, "eventual", True), (JOINER, "eventual", False), (MEMBER, "acknowledged", False)],
+)
+def test_stopping_replica_waits_only_to_leave_a_set_that_deletions_wait_for(
+    run_id: str, consistency: str, is_awaited: bool
+) -> None:
+    with trial_engine({"consistency": consistency}) as engine:
+        remote_set = RemoteSet(engine)
+        remote_set.apply_record(attrs.evolve(RECORD, run_id=run_id, consistency=None), is_primary=False)
+        assert remote_set.is_awaited == is_awaited

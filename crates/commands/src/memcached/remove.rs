@@ -31,6 +31,7 @@ pub(super) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) -> CommandResult
 
 /// Removes a key. Returns false if it does not exist.
 pub(super) fn remove(call: &mut Call<'_>, key: &HashedKey<'_>) -> bool {
+    call.server.await_deletion(call.session);
     let is_removed = call.keys.remove(key);
     if is_removed {
         call.record_change(EventClass::GENERIC, "del", key);
@@ -61,6 +62,7 @@ pub(super) fn flush_after(call: &mut Call<'_>, delay: i64) -> CommandResult {
         let at_ms = end_ms - 1_000;
         if at_ms > call.now.unix_ms() {
             schedule_flush(call, Some(at_ms));
+            call.server.await_deletion(call.session);
             return Ok(());
         }
     }

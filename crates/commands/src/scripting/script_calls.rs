@@ -1,5 +1,6 @@
 //! Checks and executes the commands that a script calls.
 
+use pycluster_config::PersistenceDefault;
 use pycluster_protocol::{CommandError, Entry, Flags, KeyFlags, destination_database, for_each_key};
 use pycluster_resp::slot::SlotIndex;
 use pycluster_resp::{Args, Protocol};
@@ -111,6 +112,22 @@ pub(crate) fn report_last_loss(call: &Call<'_>, running: &mut RunningScript) {
     reply.array(2);
     reply.integer(call.server.replication.loss_unix_ms);
     reply.integer(call.server.replication.rollback_unix_ms);
+}
+
+/// Handles `server.await_deletion()`.
+pub(crate) fn await_deletion(call: &mut Call<'_>, running: &mut RunningScript) {
+    call.server.await_deletion(call.session);
+    running.machine.request_and_reply_buffers().1.null();
+}
+
+/// Handles `server.saves_only_at_stop()`.
+pub(crate) fn report_saves_only_at_stop(call: &Call<'_>, running: &mut RunningScript) {
+    let (config, (_, mut reply)) = (&call.server.config, running.machine.request_and_reply_buffers());
+    if config.persistence_default == PersistenceDefault::Cache && config.save.is_empty() {
+        reply.integer(1);
+    } else {
+        reply.null();
+    }
 }
 
 /// Handles a called command that has started to wait. A script can wait for a control request to Python, but

@@ -59,10 +59,13 @@ pub(super) const TABLE: &[Setting] = &[
         "consistency-default",
         Kind::Custom {
             get: |config| {
-                if config.replication.is_replicated_by_default { "replicated" } else { "eventual" }.to_owned()
+                let replication = &config.replication;
+                let otherwise = if replication.confirms_deletions { "deletions" } else { "eventual" };
+                if replication.is_replicated_by_default { "replicated" } else { otherwise }.to_owned()
             },
             set: |config, value| {
-                let keyword = parse_keyword(value, &["eventual", "replicated"])?;
+                let keyword = parse_keyword(value, &["eventual", "deletions", "replicated"])?;
+                config.replication.confirms_deletions = keyword != "eventual";
                 config.replication.is_replicated_by_default = keyword == "replicated";
                 Ok(())
             },

@@ -87,7 +87,7 @@ impl Engine {
         self.ensure_open()?;
         let Core { keyspace, server, .. } = &mut self.core;
         if server.replication.remote != replicas {
-            if replicas.confirms_all_writes && !replicas.is_empty() {
+            if !replicas.is_empty() {
                 // Only the writes in the stream wait, and the replicas may not have connected yet.
                 server.create_backlog(keyspace);
             }

@@ -42,6 +42,13 @@ def test_only_a_redis_port_that_is_a_store_and_is_not_explicitly_eventual_has_th
     assert _replicated_ports(_config(settings, overrides)) == expected
 
 
+@pytest.mark.parametrize(("settings", "expected"), [({}, None), ({"consistency": "eventual"}, "eventual")])
+def test_only_explicit_eventual_mode_ends_the_wait_of_deletions(
+    settings: dict[str, str], expected: str | None
+) -> None:
+    assert shard_settings(_config(settings, {}), 0).values.get("consistency-default") == expected
+
+
 def test_host_that_is_being_upgraded_assigns_no_setting_that_its_old_nodes_lack() -> None:
     assert _replicated_ports(attrs.evolve(_config({}, {}), defaulted=())) == []
 

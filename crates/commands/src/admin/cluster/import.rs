@@ -19,8 +19,8 @@ use crate::data_types::stream;
 /// - `SEEN key group consumer seen active`: sets a stream consumer's seen time and active time (-1: never),
 ///   in Unix milliseconds.
 /// - `MARK number`: a barrier. Replies with the number once all earlier commands are applied and as durable
-///   as configured. If the node has replicas, at least one in-sync replica has the data by then, because the
-///   source then deletes its keys.
+///   as configured. If the node has replicas, at least one in-sync replica has the data by then, on another host
+///   if there is one, because the source then deletes its keys.
 pub(super) fn importlink(call: &mut Call<'_>) -> CommandResult {
     require_cluster_mode(call)?;
     if !call.session.flags.contains(SessionFlags::SLOT_IMPORT) {
@@ -36,6 +36,7 @@ pub(super) fn importlink(call: &mut Call<'_>) -> CommandResult {
                 call.session.ack_replicas =
                     Some(call.server.replication.has_cluster_replicas(&call.server.clients).into());
             }
+            call.server.await_remote_replica(call.session);
             call.session.revealed_offset = call.server.stream.log.end();
             Ok(())
         }

@@ -106,6 +106,7 @@ fn flush(call: &mut Call<'_>, databases: &[usize]) -> CommandResult {
         call.record_database_change(Change::Flushed { db });
     }
     call.server.ownership.imports.abort_all(&mut call.server.clients);
+    call.server.await_deletion(call.session);
     call.dirty += 1;
     call.reply.ok();
     Ok(())

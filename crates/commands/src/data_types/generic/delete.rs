@@ -17,6 +17,7 @@ fn del(call: &mut Call<'_>) -> CommandResult {
             call.record_change(EventClass::GENERIC, "del", &key);
         }
     }
+    call.server.await_deletion(call.session);
     call.reply.integer(removed);
     Ok(())
 }

@@ -92,7 +92,11 @@ fn set_deadline(call: &mut Call<'_>, form: TimeFormat) -> CommandResult {
         Some(entry) => conditions.are_met(entry.expiry_ms(), deadline_ms),
         None => false,
     };
-    if applies && call.keys.is_already_expired(deadline_ms) {
+    let is_deletion = call.keys.is_already_expired(deadline_ms);
+    if is_deletion {
+        call.server.await_deletion(call.session);
+    }
+    if applies && is_deletion {
         remove_as_expired(call, &key);
     } else if applies {
         call.keys.set_expiry(&key, Some(deadline_ms));

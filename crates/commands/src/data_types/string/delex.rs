@@ -21,6 +21,10 @@ fn delex(call: &mut Call<'_>) -> CommandResult {
     if args.len() != 2 && args.len() != 4 {
         return Err(CommandError::wrong_arity(call.spec.name));
     }
+    // With a condition, the command may release a lock.
+    if args.len() == 2 {
+        call.server.await_deletion(call.session);
+    }
     // As in Redis, the condition is validated last.
     let condition_met = match call.keys.read_for_write(&key) {
         None => false,

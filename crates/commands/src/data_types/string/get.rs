@@ -63,6 +63,7 @@ fn getex(call: &mut Call<'_>) -> CommandResult {
 fn getdel(call: &mut Call<'_>) -> CommandResult {
     let key = call.key(1);
     reply_key_value(call, &key)?;
+    call.server.await_deletion(call.session);
     if call.keys.remove(&key) {
         call.record_change(EventClass::GENERIC, "del", &key);
         call.replicate(&[b"DEL", key.bytes]);

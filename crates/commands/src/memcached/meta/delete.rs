@@ -19,6 +19,7 @@ pub(in crate::memcached) fn delete(call: &mut Call<'_>, extra_args: Args<'_>) ->
     let options = Options::parse(extra_args, 1).map_err(|_| INVALID_OR_DUPLICATE_FLAG_ERROR)?;
     let key = checked_key(call, 1)?;
     call.suppress_verbatim_replication();
+    call.server.await_deletion(call.session);
     if options.remove_value || options.stale {
         call.server.monitoring.stats.memcached.sets_without_value += 1;
     }

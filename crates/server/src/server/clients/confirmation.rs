@@ -12,7 +12,9 @@ use pycluster_resp::memcached_binary::RequestId;
 use pycluster_resp::slot::{SlotIndex, key_slot};
 use pycluster_system::tcp_liveness::link_timeout;
 
-use crate::clients::{DeferredReply, Durability, ReleaseCondition, Session, UnconfirmedWrites, WritePause};
+use crate::clients::{
+    DeferredReply, Durability, ReleaseCondition, Session, SessionFlags, UnconfirmedWrites, WritePause,
+};
 use crate::replication::{ChangeOffsets, UNASSIGNED_OFFSET};
 use crate::server::Server;
 
@@ -93,6 +95,26 @@ impl Server {
     pub fn await_remote_replica(&self, session: &mut Session) {
         if !self.replication.remote.is_empty() && !self.replication.is_replica() {
             (session.awaits_remote_replica, session.revealed_offset) = (true, UNASSIGNED_OFFSET);
+        }
+    }
+
+    /// Like [`Self::await_remote_replica`], for a request that deletes keys. A key may be missing only because of an
+    /// unconfirmed change, so a request that finds none waits too. The other consistency modes have their own rule.
+    #[inline]
+    pub fn await_deletion(&self, session: &mut Session) {
+        let (replication, settings) = (&self.replication, &self.config.replication);
+        if !replication.remote.is_empty()
+            && !replication.is_replica()
+            && settings.confirms_deletions
+            && settings.consistency == Consistency::Eventual
+            && session.ack_replicas != Some(0)
+            && !session.is_script
+            && !session.flags.contains(SessionFlags::SLOT_IMPORT)
+        {
+            // The offset 0 would mean that the reply depends on nothing, and leave the flag to the next request.
+            let offset = self.stream.log.end().max(1);
+            (session.awaits_remote_replica, session.revealed_offset) =
+                (true, offset.max(session.revealed_offset));
         }
     }
 
