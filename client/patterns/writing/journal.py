@@ -48,6 +48,7 @@ CHECKPOINT_TIMEOUT_MS: Final = 30_000
 # Without a token, a repeated entry is better than a lost one.
 _APPEND_SCRIPT: Final = Script(
     f"""{APPEND_LUA}
+if redis.saves_only_at_stop and redis.saves_only_at_stop() then return {{}} end
 local id = append({{'k', ARGV[1], 'v', ARGV[2]}})
 {AWAIT_REPLICA_LUA}
 return {{id, redis.call('XLEN', KEYS[1])}}
@@ -158,13 +159,18 @@ class Journal:
         self._has_exited = False
 
     def add(self, key: str, value: Any) -> Steps[EntryId]:
-        """Append a change and return its ID. Raises JournalFullError or SerializationError."""
+        """Append a change and return its ID. Raises JournalFullError, SerializationError or UsageError."""
         code, payload = self._codec.dumps(value)
         if self._pending >= self._pending_max:
             self._pending = yield Send(read_request("XLEN", self.key))
             if self._pending >= self._pending_max:
                 raise JournalFullError(self._pending, self.failure)
-        added, self._pending = yield from _APPEND_SCRIPT.call([self.key], key, bytes((code,)) + payload)
+        if not (reply := (yield from _APPEND_SCRIPT.call([self.key], key, bytes((code,)) + payload))):
+            raise UsageError(
+                f"{self.key}: the change was rejected, because the journal is in a cache that loses all keys "
+                "in a crash; connect WriteBehind to a Redis port, or start the cluster with --appendonly yes"
+            )
+        added, self._pending = reply
         if self._has_exited:
             self._has_exited = False  # warn only once per block
             log.warning(

@@ -74,6 +74,7 @@ class WriteBehind:
             JournalFullError: too many changes are pending, and this change was rejected.
             SerializationError: the value cannot be serialized.
             StaleCacheError: the change will be written, but readers may get an older value until then.
+            UsageError: the journal is in a cache with the default persistence, which a crash empties.
         """
         self._cache.run(self._intake.accept(key, value, tags))
         self._cache.drop_copies([key])
