@@ -243,19 +243,18 @@ class StartupMonitor:
         return f"no reachable host has {format_slots(slots)}; run `{doctor}` for a fix"
 
     def _failover_problem(self) -> str:
-        """Describe the unreachable in-sync replicas for which all nodes that do not serve are waiting."""
+        """Describe the unreachable replicas for which all nodes that do not serve are waiting."""
         config = self._tree.config
         if not config.bus_port or (state := HostState(self._directory, config).saved) is None:
             return ""
         cluster_map, awaited = state.committed_map, set[str]()
-        in_sync_sets = {shard.primary_id: shard.in_sync_set for shard in cluster_map.shards}
+        members = {
+            each.primary_id: cluster_map.members_by_shard[each.shard_id] for each in cluster_map.shards
+        }
         for node in self._tree.nodes:
             if node.plan is None or node.state is State.SERVING:
                 continue
-            hosts = (
-                cluster_map.hosts_by_id[cluster_map.members_by_id[each.node_id].host_id]
-                for each in in_sync_sets.get(node.plan.node_id, ())
-            )
+            hosts = (cluster_map.hosts_by_id[each.host_id] for each in members.get(node.plan.node_id, ()))
             if not (fenced := {f"host {each.display_name}" for each in hosts if each.is_fenced}):
                 return ""
             awaited |= fenced
