@@ -157,11 +157,9 @@ def collect_candidates(
         eligible -= {
             each
             for each, data in reported.items()
-            if each.node_id != shard.primary_id
-            and (
-                (data.needs_full_sync and (end.is_persisted or data.logs_before_reply))
-                or (data.is_aof_incomplete and end.is_persisted)
-            )
+            if (data.needs_full_sync or data.is_aof_incomplete)
+            and (end.is_persisted or data.logs_before_reply)
+            and each.node_id != shard.primary_id
         }
     barred = frozenset(
         incarnation

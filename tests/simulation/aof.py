@@ -1,7 +1,8 @@
 """The nodes' append-only files, which lag behind their memory.
 
-An AOF is fsynced once a second, and a power cut loses the rest. A full sync replaces only the memory: the old
-files stay until a rewrite has finished.
+A crash of a primary's process loses the writes that have not reached the kernel. An AOF is fsynced once a
+second, and a power cut loses the rest. A full sync replaces only the memory: the old files stay until a
+rewrite has finished.
 """
 
 from functools import partial
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
     from simulation.world import World
 
 FSYNC_MS = 1_000.0
+WRITE_DELAY_MS = 50.0
+"""The maximum time until a write reaches the kernel. It is long, so that crashes often interrupt it."""
 REWRITE_MS = 200.0
 """The maximum duration of a rewrite, unless a fault delays it."""
 REWRITE_POLL_MS = 20.0
@@ -29,6 +32,15 @@ class AppendOnlyFiles:
         self.rewrite_ms: dict[NodeId, float] = {}
         """Extra time that each node needs for a rewrite."""
         world.timeline.after(FSYNC_MS, self._fsync)
+
+    def append(self, primary: SimulatedNode) -> None:
+        """Pass a primary's latest write to the kernel after a delay."""
+        delay_ms = self._world.rng.random() * WRITE_DELAY_MS
+        self._world.timeline.after(delay_ms, partial(primary.handle_logged, len(primary.log)))
+
+    def handle_crash(self, process: SimulatedNode) -> None:
+        """Keep what the kernel has of the AOF of a process that is killed."""
+        self._world.save_files(process, length=process.logged_offset if process.is_primary else None)
 
     def begin_rewrite(self, process: SimulatedNode) -> None:
         """Start a new AOF after a full sync."""
@@ -52,4 +64,5 @@ class AppendOnlyFiles:
         for process in self._world.live_processes():
             if not process.is_loading:
                 self._world.save_files(process)
+                process.handle_logged(len(process.log))
         self._world.timeline.after(FSYNC_MS, self._fsync)

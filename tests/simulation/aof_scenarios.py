@@ -104,13 +104,38 @@ def power_cut_does_not_wait_for_a_former_primary(seed: int) -> None:
     wait(world, lambda: world.primary(shard_id) is not None, 3 * NODE_TIMEOUT_MS, "power was restored")
 
 
+def port_keeps_writes_that_a_stalled_replica_lacks(seed: int) -> None:
+    """On one host, a Redis port's primary crashes while its replica lags by less than a second."""
+    world = start_cluster(seed, hosts=1, shards=1, has_aof=True, is_replicated=True)
+    primary, replica = sorted(world.live_processes(), key=lambda each: not each.is_primary)
+    replica.flap_interval_ms = FOREVER_MS
+    world.advance(600)
+    world.kill(primary.incarnation)
+    replica.flap_interval_ms = 0.0
+    replica.disconnect_from_primary()
+    world.advance(NODE_TIMEOUT_MS)
+    check_healed(world)
+
+
+def port_keeps_writes_if_its_replica_has_no_aof_yet(seed: int) -> None:
+    """On one host, a Redis port's primary crashes during its replica's rewrite. Then all nodes are killed."""
+    world, _shard_id, old, _synced = _start_with_unfinished_rewrite(seed, hosts=1, is_replicated=True)
+    world.load_ms[old.incarnation.node_id] = 1_000
+    world.kill(old.incarnation)
+    world.advance(600)
+    for process in world.live_processes():
+        world.kill(process.incarnation)
+    world.advance(2 * NODE_TIMEOUT_MS)
+    check_healed(world)
+
+
 def _start_with_unfinished_rewrite(
-    seed: int, rewrite_ms: float = FOREVER_MS
+    seed: int, rewrite_ms: float = FOREVER_MS, **options: object
 ) -> tuple[World, str, SimulatedNode, SimulatedNode]:
     """Return a world, its shard, the primary, and an in-sync replica that still has its files from before a
     long absence.
     """
-    world = start_cluster(seed, shards=1, has_aof=True)
+    world = start_cluster(seed, shards=1, has_aof=True, **options)
     assert world.aof is not None
     shard_id = world.cluster_map.shards[0].shard_id
     primary = primary_of(world, shard_id)

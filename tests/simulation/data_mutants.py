@@ -6,6 +6,8 @@ from typing import Any
 import attrs
 from simulation.aof_scenarios import (
     crash_during_host_maintenance,
+    port_keeps_writes_if_its_replica_has_no_aof_yet,
+    port_keeps_writes_that_a_stalled_replica_lacks,
     promoted_replica_restarts_from_old_files,
     stopped_primary_waits_for_the_aof,
     switchover_waits_for_the_aof,
@@ -32,6 +34,7 @@ from simulation.data_scenarios import (
     target_dies_after_migration,
 )
 from simulation.empty_node_scenarios import empty_replica_waits_for_partitioned_primary
+from simulation.hosts import SimulatedHost
 from simulation.mutant import Mutant
 from simulation.processes import SimulatedNode
 from simulation.world import World
@@ -43,7 +46,7 @@ from pycluster.cluster.controller.migration_scheduler import MigrationScheduler
 from pycluster.cluster.controller.node_health import NodeHealth
 from pycluster.cluster.controller.reporter import HostReporter
 from pycluster.cluster.map.cluster_map import Incarnation, ShardRecord
-from pycluster.cluster.messages.incarnations import IncarnationReport, ReplicationState
+from pycluster.cluster.messages.incarnations import FinalPosition, IncarnationReport, ReplicationState
 from pycluster.cluster.messages.peers import Ballot
 
 
@@ -113,6 +116,16 @@ _replication_state = SimulatedNode.replication_state
 def _hide_incomplete_aof(process: SimulatedNode) -> ReplicationState | None:
     data = _replication_state(process)
     return data and attrs.evolve(data, is_aof_incomplete=False)
+
+
+_final_position = SimulatedHost._final_position
+
+
+def _tolerate_lag(host: SimulatedHost, incarnation: Incarnation) -> FinalPosition | None:
+    end, process = _final_position(host, incarnation), host.world.process(incarnation)
+    assert end is not None
+    assert process is not None
+    return attrs.evolve(end, up_to_date_offset=process.lag_tracker.required_offset)
 
 
 _HIDES_INCOMPLETE_AOF = (SimulatedNode, "replication_state", _hide_incomplete_aof)
@@ -261,5 +274,15 @@ DATA_MUTANTS = (
         name="files are assumed to be as new as the memory",
         patches=(_HIDES_INCOMPLETE_AOF, _TRUSTS_OLD_AOF),
         caught_by=crash_during_host_maintenance,
+    ),
+    Mutant(
+        name="Redis port promotes a replica that lacks answered writes",
+        patches=((SimulatedHost, "_final_position", _tolerate_lag),),
+        caught_by=port_keeps_writes_that_a_stalled_replica_lacks,
+    ),
+    Mutant(
+        name="Redis port promotes a replica without an AOF although its primary can restart",
+        patches=(_HIDES_INCOMPLETE_AOF,),
+        caught_by=port_keeps_writes_if_its_replica_has_no_aof_yet,
     ),
 )

@@ -67,6 +67,7 @@ class FaultInjector:
             # A restored disk has old files that no rule can recognize.
             self._kinds = [kind for kind in self._kinds if kind != hosts.restore_host]
             self._kinds += [self._nodes.delay_rewrite, self._nodes.delay_rewrite, hosts.crash_all_hosts]
+            self._kinds += [hosts.kill_host_processes, hosts.kill_bus_and_node]
         if only:
             sources = (self._nodes, hosts, self._latency, operator)
             self._kinds = [

@@ -34,6 +34,15 @@ class HostFaults(TemporaryFaults):
             self.world.kill(rng.choice(processes).incarnation)
         return f"kill the bus of {host.host_id[-2:]} and a node"
 
+    def kill_host_processes(self, rng: random.Random) -> str:
+        """Kill a host's bus and all its nodes while its machine keeps running, as `docker kill` does."""
+        host = self._pick_host(rng)
+        host.core = None
+        for process in self.world.live_processes(host.host_id):
+            self.world.kill(process.incarnation)
+        self.undo_later(rng, partial(self._start, host), 500)
+        return f"kill all processes of {host.host_id[-2:]}"
+
     def stop_host(self, rng: random.Random) -> str:
         """Freeze a host while its clock keeps running."""
         host = self._pick_host(rng)

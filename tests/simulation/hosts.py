@@ -180,10 +180,11 @@ class SimulatedHost:
         if process is None:
             return None
         process.offset_history.record(len(process.log), now_ms=int(self.world.timeline.now))
+        needed = max(process.offset_history.in_sync_offset, process.lag_tracker.required_offset)
         return FinalPosition(
             incarnation=incarnation,
             offset=len(process.log),
-            up_to_date_offset=max(process.offset_history.in_sync_offset, process.lag_tracker.required_offset),
+            up_to_date_offset=max(needed, process.answered_offset if self.world.logs_before_reply else 0),
         )
 
     def run_core(self) -> None:

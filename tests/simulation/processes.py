@@ -49,6 +49,7 @@ class SimulatedNode:
         proposal_offset: The length of its log at that time.
         granted_offset: The length of its log up to which it would have granted locks, as a primary.
         is_stopping: Whether it is a replica that is shutting down.
+        logged_offset: The length of its log that the kernel has in its AOF, as a primary.
         rewrite_ends_at: The earliest end of the rewrite that follows a full sync; None if there is none.
     """
 
@@ -76,6 +77,7 @@ class SimulatedNode:
     proposal_offset: int = 0
     granted_offset: int = 0
     is_stopping: bool = False
+    logged_offset: int = 0
     rewrite_ends_at: float | None = None
     acked: dict[str, int] = attrs.field(factory=dict)
     confirmed_offset: int = 0
@@ -256,6 +258,7 @@ class SimulatedNode:
             )
             self.has_foreign_data = False
             self.promotion_offset, self.granted_offset = len(self.log), 0
+            self.logged_offset = len(self.log)
             # Earlier primaries may have acknowledged all of these writes.
             self.confirmed_offset = len(self.log)
         self.is_primary = is_primary
@@ -360,11 +363,26 @@ class SimulatedNode:
     def write(self, write_id: int) -> None:
         """Accept a write."""
         self.log.append(write_id)
+        if self.world.aof is not None:
+            self.world.aof.append(self)
         if self.world.hosts[self.host_id].writes_wait_for_disk:
             self.written_at = self.world.timeline.now
         if self.export is not None and self.world.slot_of[write_id] in self.export.slots:
             self.export.pending.append(write_id)
         self._release_replies()
+
+    def handle_logged(self, length: int) -> None:
+        """Record that the kernel has the first `length` entries of its log."""
+        if self.is_alive and self.is_primary:
+            self.logged_offset = max(self.logged_offset, length)
+            if self.is_running:
+                self._release_replies()
+
+    @property
+    def answered_offset(self) -> int:
+        """The length of its log that it has answered as the primary of a Redis port."""
+        is_replicated = self.shard is not None and self.shard.is_replicated
+        return min(self.logged_offset, self.confirmed_offset) if is_replicated else self.logged_offset
 
     def handle_ack(self, run_id: str, length: int) -> None:
         """Record the log length that a replica has acknowledged."""
@@ -402,6 +420,8 @@ class SimulatedNode:
             self.granted_offset = offset
 
     def _is_confirmed(self, shard: ShardRecord, length: int) -> bool:
+        if self.world.logs_before_reply and length > self.logged_offset:
+            return False
         if shard.is_replicated:
             return all(self._has_any_ack(length, run_ids) for run_ids in self.awaited_sets(shard))
         proposed = set(self.proposed_in_sync_set)

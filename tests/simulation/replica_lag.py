@@ -89,6 +89,8 @@ class RollbackCheck:
         """Check the log of a new primary at its first write."""
         log, length, last = self._last.get(shard_id, (primary.log, 0, 0.0))
         before = self._writers.get(shard_id)
+        if before is not None and self.world.logs_before_reply and self.world.power_cut_at < last:
+            self._check_answered_writes(primary, before)
         if before is not None and (before.was_unreachable or self._has_acknowledged_for(primary, before)):
             length = min(length, before.confirmed_offset)
         age_ms = MAX_REPLICA_LAG_MS + 3 * CHECK_INTERVAL_MS * self.world.pace
@@ -98,6 +100,16 @@ class RollbackCheck:
         self._compare(primary, log, length, last - age_ms, self.available_logs(shard_id, exclude=primary))
         if self.world.aof is not None and shard_id not in self.world.invariants.forced_shards:
             self._compare(primary, log, length, last - age_ms - FSYNC_MS, self._saved_logs(shard_id))
+
+    def _check_answered_writes(self, primary: SimulatedNode, before: SimulatedNode) -> None:
+        """S14: without a power cut, a Redis port loses no write that the previous primary has answered."""
+        assert before.shard is not None
+        length = before.answered_offset
+        is_forced = before.shard.shard_id in self.world.invariants.forced_shards
+        if not is_forced and primary.log[:length] != before.log[:length]:
+            raise InvariantViolationError(
+                f"S14: {primary.incarnation.run_id[-3:]} became primary without an answered write"
+            )
 
     def _saved_logs(self, shard_id: ShardId) -> Iterator[Sequence[LogEntry]]:
         """Yield the logs in the files of the shard's members, except on hosts that were given up."""

@@ -8,6 +8,8 @@ from simulation.aof_scenarios import (
     crash_during_host_maintenance,
     failed_disk_does_not_wait_for_the_aof,
     old_files_are_promoted_by_force,
+    port_keeps_writes_if_its_replica_has_no_aof_yet,
+    port_keeps_writes_that_a_stalled_replica_lacks,
     power_cut_does_not_wait_for_a_former_primary,
     promoted_replica_restarts_from_old_files,
     stopped_primary_waits_for_the_aof,
@@ -131,4 +133,6 @@ SCENARIOS: tuple[Callable[[int], None], ...] = (
     promoted_replica_restarts_from_old_files,
     old_files_are_promoted_by_force,
     power_cut_does_not_wait_for_a_former_primary,
+    port_keeps_writes_if_its_replica_has_no_aof_yet,
+    port_keeps_writes_that_a_stalled_replica_lacks,
 )

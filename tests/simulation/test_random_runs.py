@@ -28,6 +28,7 @@ PLANS = [
     Plan(seed=0, hosts=3, is_replicated=True),
     Plan(seed=0, hosts=5, nodes=9, is_replicated=True),
     Plan(seed=0, hosts=1, has_aof=True),
+    Plan(seed=0, hosts=1, is_replicated=True, has_aof=True),
     Plan(seed=0, hosts=3, has_aof=True),
     Plan(seed=0, hosts=5, nodes=9, is_replicated=True, has_aof=True),
 ]

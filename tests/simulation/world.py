@@ -95,6 +95,9 @@ class World:
         """Pairs of a receiving host and a message type that is dropped on the way to it."""
         self.files: dict[NodeId, DataFiles] = {}
         self.aof = AppendOnlyFiles(self) if has_aof else None
+        self.logs_before_reply = has_aof and is_replicated
+        """Whether a primary answers a write only once the kernel has it, as at a Redis port."""
+        self.power_cut_at = float("-inf")
         self.is_idle = False
         """While true, clients do not write."""
         self.reports_memory = False
@@ -185,14 +188,14 @@ class World:
         for member in members:
             self.start_node(member.node_id)
 
-    def save_files(self, process: SimulatedNode) -> None:
-        """Save a node's current log to its files, unless its new AOF is incomplete."""
+    def save_files(self, process: SimulatedNode, length: int | None = None) -> None:
+        """Save a node's log, or its first `length` entries, unless its new AOF is incomplete."""
         now_ms = int(self.timeline.now)
         if process.shard is not None and not process.has_foreign_data and not process.is_aof_incomplete:
             shard_id = process.shard.shard_id
             # A replica in a full sync saves its old data, although the file gets a new timestamp.
             self.files[process.incarnation.node_id] = DataFiles(
-                shard_id, tuple(process.log), process.replication_id, now_ms, process.data_version
+                shard_id, tuple(process.log[:length]), process.replication_id, now_ms, process.data_version
             )
 
     def _save_fsynced_writes(self, process: SimulatedNode) -> None:
@@ -227,7 +230,7 @@ class World:
 
     def cut_power(self, host_id: HostId) -> None:
         """Stop a host's bus and nodes, and lose what they have not fsynced."""
-        self.hosts[host_id].core = None
+        self.hosts[host_id].core, self.power_cut_at = None, self.timeline.now
         for process in self.live_processes(host_id):
             self.kill(process.incarnation, restart=False, is_power_cut=True)
 
@@ -240,8 +243,8 @@ class World:
             return
         if self.rules.fsync_always and not process.is_loading:
             self._save_fsynced_writes(process)
-        elif self.aof is not None and not (is_power_cut or process.is_loading):
-            self.save_files(process)
+        elif self.aof is not None and not (is_power_cut or process.is_loading or process.is_shutting_down):
+            self.aof.handle_crash(process)
         process.is_alive = process.is_primary = False
         del self._live[process.host_id][incarnation]
         host = self.hosts[process.host_id]
