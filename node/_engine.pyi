@@ -323,11 +323,12 @@ class Engine:
         `EngineError` and none of its data becomes visible.
         """
 
-    def lock_directory(self, *, dbfilename: str | None = None) -> None:
+    def lock_directory(self, *, names: tuple[str, str] | None = None) -> None:
         """Lock the working directory for this node, if persistence is enabled.
 
         The lock is released when the engine closes or the process exits for any reason. A node that enables
-        persistence later takes the lock at that time. ``dbfilename`` first replaces that protected setting.
+        persistence later takes the lock at that time. ``names`` first replaces the protected settings
+        ``dbfilename`` and ``appendfilename``.
 
         Raises `DirectoryLockedError` if another node holds the lock.
         """

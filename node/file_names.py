@@ -1,7 +1,5 @@
 """Names of the node files that other processes also use."""
 
-import re
-
 RESTART_FILE_NAME = "restart.rdb"
 """The snapshot that a node leaves for its next incarnation when no other node has the data."""
 
@@ -10,9 +8,6 @@ SHUTDOWN_FILE_NAME = "shutdown.rdb"
 
 DAMAGED_SUFFIX = ".damaged"
 """Ends the name of a snapshot or an AOF directory that a node could not load."""
-
-SET_ASIDE_NAME = re.compile(r"(.+)\.set-aside-(\d+)")
-"""The name of a snapshot or an AOF directory that a node has kept instead of overwriting it."""
 
 NODE_RECORD_FILE_NAME = "node.json"
 """The file that records a node's id and its current process."""

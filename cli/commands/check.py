@@ -17,9 +17,9 @@ import click
 from rich.table import Table
 
 from pycluster.node._engine import check_aof, check_rdb, rdb_position
-from pycluster.node.aof_manifest import ownership_lines, reconstruct_manifest
+from pycluster.node.data_files.manifest_repair import ownership_lines, reconstruct_manifest
+from pycluster.node.data_files.set_aside import next_set_aside_path
 from pycluster.node.file_names import DAMAGED_SUFFIX
-from pycluster.node.set_aside import next_set_aside_path
 from pycluster.runtime.files import copy_owner, replace_file, sync_directory
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.errors import InputError, SupervisorError

@@ -64,6 +64,10 @@ class ConfigFile:
         # A setting that was reset to its default keeps its line, with the new value.
         changed |= {name: current[name] for name in map(names.__getitem__, in_file) if name in current}
         changed = {name: value for name, value in changed.items() if in_file.get(name) != value}
+        stated = {*self._included, *map(names.__getitem__, in_file), *changed}
+        if "appendonly" not in stated and (current["appendonly"] == "yes") == ("save" in stated):
+            # Without this line, the next start would have an AOF only if `save` is not stated.
+            changed["appendonly"] = current["appendonly"]
         is_promoted = changed.get("replicaof") == ""
         if is_promoted:
             del changed["replicaof"]

@@ -5,18 +5,19 @@ incarnations can follow a primary but cannot be promoted. A start loads the file
 """
 
 import logging
-import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import trio
 
-from pycluster.node._engine import Engine, EngineError, check_aof, check_rdb
+from pycluster.node._engine import Engine, EngineError
+from pycluster.node.data_files.contents import StoredData, find_damage
+from pycluster.node.data_files.scan import DataFiles, scan
+from pycluster.node.data_files.set_aside import set_aside
 from pycluster.node.file_names import DAMAGED_SUFFIX, SHUTDOWN_FILE_NAME
-from pycluster.node.process.loading import StoredData, begin_loading
+from pycluster.node.process.loading import begin_loading
 from pycluster.node.process.restart_file import ShardState, wait_until_primary_or_synced
-from pycluster.node.set_aside import aof_files, set_aside
 from pycluster.runtime.files import replace_file, sync_directory
 
 log = logging.getLogger(__name__)
@@ -29,33 +30,11 @@ class DamagedFiles:
 
     def __init__(self, directory: Path, engine: Engine) -> None:
         self._directory, self._engine = directory, engine
-        settings = engine.config_get("*")
-        self._aof, self._aof_prefix = directory / settings["appenddirname"], settings["appendfilename"]
-        self._manifest = self._aof / f"{self._aof_prefix}.manifest"
-        self._is_aof_enabled = settings["appendonly"] == "yes"
-        self.has_restored = False
-        """Whether `restore_repaired` has found a repaired file."""
+        self._manifest = self._scan().manifest
+        self._aof = self._manifest.parent
+        self._is_aof_enabled = engine.config_get("appendonly")["appendonly"] == "yes"
         self._replaced_manifest: bytes | None = None
         """The manifest of an AOF that has the same data as the snapshot that replaces it."""
-
-    @property
-    def paths(self) -> list[Path]:
-        """The files that an earlier incarnation could not load."""
-        return sorted(self._directory.glob(f"*{DAMAGED_SUFFIX}"))
-
-    def restore_repaired(self) -> None:
-        """Give each repaired file its name back, before the node selects a file. Raises `OSError`."""
-        for path in self.paths:
-            if damage := self._find_damage(path):
-                log.error("%s is damaged, so this node can only follow a primary: %s", path, damage)
-                continue
-            original = path.with_suffix("")
-            if original.exists():
-                self._remove_substitute(original)
-            path.rename(original)
-            sync_directory(self._directory)
-            self.has_restored = True
-            log.info("%s has been repaired", original)
 
     def begin_loading(self, stored: StoredData | None) -> None:
         """Start to load `stored`. Raises `EngineError` or `OSError`."""
@@ -83,7 +62,7 @@ class DamagedFiles:
     def _quarantine(self, stored: StoredData | None) -> None:
         path = self._aof if stored is None or stored.path is None else stored.path
         is_present = (self._manifest if path == self._aof else path).is_file()
-        if not (is_present and (damage := self._find_damage(path))):
+        if not (is_present and (damage := find_damage(path, self._scan()))):
             return
         if path != self._aof and self._is_aof_enabled:
             self._undo_aof_base(path)
@@ -103,13 +82,13 @@ class DamagedFiles:
         else:
             replace_file(self._manifest, self._replaced_manifest)
         kept = (self._replaced_manifest or b"").decode(errors="replace")
-        for file in aof_files(self._aof, self._aof_prefix):
+        for file in self._scan().aof_parts:
             if file.name not in kept and file.samefile(snapshot):
                 file.unlink()
 
     async def run(self, shard_state: ShardState) -> None:
         """Set the damaged files aside once this node has the shard's data, on disk if it has persistence."""
-        if not (paths := self.paths):
+        if not (paths := self._scan().damaged):
             return
         await wait_until_primary_or_synced(self._engine, shard_state)
         while self._is_sync_unsaved():  # noqa: ASYNC110 - no event ends a save
@@ -125,23 +104,8 @@ class DamagedFiles:
             self._engine.is_aof_base_missing or self._engine.info("persistence")["full_sync_unsaved"] == "1"
         )
 
-    def _remove_substitute(self, path: Path) -> None:
-        """Make room for a repaired file. The AOF of a node that has waited for the repair is empty."""
-        if path == self._aof and self._engine.stored_aof() is None:
-            shutil.rmtree(path)
-        else:
-            set_aside(path, "a repaired file replaces it")
-
-    def _find_damage(self, path: Path) -> str:
-        """Describe the damage of a snapshot or an AOF directory. Empty if there is none."""
-        try:
-            if not path.is_dir():
-                damage = check_rdb(path)["damage"]
-                return "" if damage is None else f"{damage[1]} at offset {damage[0]}"
-            files = check_aof(path / f"{self._aof_prefix}.manifest", False)
-        except (OSError, ValueError) as exc:
-            return str(exc)
-        return "; ".join(f"{each['path'].name}: {each['damage']}" for each in files if each["damage"])
+    def _scan(self) -> DataFiles:
+        return scan(self._directory, self._engine.config_get("*"))
 
 
 def _release(path: Path) -> None:

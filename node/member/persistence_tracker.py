@@ -1,4 +1,4 @@
-"""Decides when a node's data files become obsolete. `node/obsolete_files.py` moves them aside."""
+"""Decides when a node's data files become obsolete. `node/data_files/obsolete.py` moves them aside."""
 
 import logging
 from pathlib import Path
@@ -6,15 +6,16 @@ from pathlib import Path
 import trio
 
 from pycluster.node._engine import Engine
+from pycluster.node.data_files.contents import is_newer, read_aof, read_snapshot
+from pycluster.node.data_files.obsolete import delete_predecessors, is_written_with_persistence, move_aside
+from pycluster.node.data_files.plan import Plan
+from pycluster.node.data_files.set_aside import set_aside_links
 from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
-from pycluster.node.obsolete_files import delete_predecessors, is_written_with_persistence, move_aside
-from pycluster.node.process.loading import StoredData, is_aof_newer
 from pycluster.node.process.restart_file import wait_until_primary_or_synced
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.shard_persistence import has_persistence
 from pycluster.node.replication.shard_state import ShardState
-from pycluster.node.set_aside import set_aside_links
 
 log = logging.getLogger(__name__)
 
@@ -22,18 +23,13 @@ RETRY_INTERVAL_S = 10.0
 
 
 class PersistenceTracker:
-    """Tracks the files that persistence has written. Create it before the node loads `stored`."""
+    """Tracks the files that persistence has written."""
 
-    def __init__(self, directory: Path, engine: Engine, stored: StoredData | None) -> None:
-        self._directory, self._engine, self._stored = directory, engine, stored
+    def __init__(self, directory: Path, engine: Engine, plan: Plan) -> None:
+        self._directory, self._engine, self._stored = directory, engine, plan.load
         settings = engine.config_get("*")
         self._snapshot, self._aof = directory / settings["dbfilename"], directory / settings["appenddirname"]
-        self._had_persistence = (
-            has_persistence(engine)
-            or is_written_with_persistence(self._snapshot)
-            or (stored is not None and stored.path != self._snapshot and self._aof.exists())
-        )
-        """Whether all data files become obsolete when the node serves without persistence."""
+        self._had_persistence = plan.provenance.had_persistence
 
     def files_settings_version(self, startup_version: int) -> int | None:
         """Return `ReplicationState.files_settings_version` for the files that the node loads."""
@@ -43,11 +39,6 @@ class PersistenceTracker:
             return startup_version
         # Data versions and settings versions are both versions of the cluster map.
         return None if self._stored.position is None else self._stored.position[0]
-
-    @property
-    def has_loaded_shutdown_file(self) -> bool:
-        """Whether the node loads the snapshot of a cache's clean stop."""
-        return self._stored is not None and self._stored.name == SHUTDOWN_FILE_NAME
 
     def abandon_files(self, *, had_persistence: bool) -> None:
         """Remove the files of leftover data, after the engine has closed. Raises `OSError`.
@@ -104,7 +95,7 @@ class PersistenceTracker:
         # This blocks the event loop, because a crash must not restore these files after further writes.
         # The newer file moves last, so that a crash in between cannot expose even older data.
         names = [self._aof.name, self._snapshot.name]
-        if is_aof_newer(self._engine, self._snapshot):
+        if is_newer(read_aof(self._engine), read_snapshot(self._snapshot)):
             names.reverse()
         version, _, offset, _ = self._engine.replication()["place"]
         return move_aside(self._directory, names, (version, offset))

@@ -23,6 +23,7 @@ from pycluster.node.commands.sentinel import SentinelCommands, client_independen
 from pycluster.node.commands.server_import import ImportCapableLink
 from pycluster.node.commands.slots import SlotCommands
 from pycluster.node.commands.startup import deferred_until
+from pycluster.node.data_files.apply import prepare_files
 from pycluster.node.file_names import SETTINGS_SOCKET_NAME
 from pycluster.node.member.bus_link import BusLink
 from pycluster.node.member.cluster_users import ClusterUsers
@@ -37,14 +38,12 @@ from pycluster.node.member.settings_socket import serve_assignment
 from pycluster.node.member.shutdown_coordinator import ShutdownCoordinator
 from pycluster.node.member.switch_master import SwitchMasterNotifier
 from pycluster.node.member.view_saver import ViewSaver
-from pycluster.node.obsolete_files import latest_cutoff
 from pycluster.node.persistence_default import follow_eviction_settings, wait_for_store_aof
-from pycluster.node.process import loading
 from pycluster.node.process.host_loop import HostLoop
 from pycluster.node.process.listening import ListenError, listen, listen_local_socket
 from pycluster.node.process.restart_file import RestartFile
 from pycluster.node.process.turns import TurnNotifier
-from pycluster.node.replication.data_origin import DataOrigin, former_shards
+from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.lease_wait import has_lease
 from pycluster.node.replication.primary_link import PrimaryLink
 from pycluster.node.replication.shard_state import ShardState
@@ -122,17 +121,14 @@ async def serve_member(
         engine, turns, spec.plain_sockets, spec.memcached_ports, has_slots=not spec.plain_port
     )
     damaged = DamagedFiles(spec.directory, engine)
-    damaged.restore_repaired()
     with damaged.quarantine_on_failure(None):
-        stored = loading.find_stored_data(
-            engine, spec.directory, is_member=True, former_shards=former_shards(spec.directory)
-        )
-    persistence = PersistenceTracker(spec.directory, engine, stored)
-    origin = DataOrigin(spec.directory, stored, saved_shard_id(spec.directory, spec.node_id))
-    written_ms = None if stored is None else stored.written_ms
+        plan = prepare_files(engine, spec.directory, is_member=True)
+    stored, data = plan.load, plan.provenance
+    persistence = PersistenceTracker(spec.directory, engine, plan)
+    origin = DataOrigin(spec.directory, data, saved_shard_id(spec.directory, spec.node_id))
     export = None if spec.plain_port else SlotExport(engine, turns)
     shard_state = ShardState(
-        engine, replication, turns, origin, written_ms, drain_clients=plain_port.drain, export=export
+        engine, replication, turns, origin, data.written_ms, drain_clients=plain_port.drain, export=export
     )
     shard_state.last_stop = load_final_position(spec.bus_socket.parent, spec.node_id, is_full_stop=True)
     if export is not None:
@@ -234,10 +230,10 @@ async def serve_member(
         await server.stop_without_saving()
 
     shard_state.files_settings_version = persistence.files_settings_version(spec.settings_version)
-    shard_state.has_damaged_files = bool(damaged.paths)
-    shard_state.is_repaired = damaged.has_restored
-    shard_state.is_from_shutdown = persistence.has_loaded_shutdown_file
-    shard_state.obsolete_cutoff = latest_cutoff(spec.directory)
+    shard_state.has_damaged_files = data.has_damaged_files
+    shard_state.is_repaired = data.is_repaired
+    shard_state.is_from_shutdown = data.is_from_shutdown
+    shard_state.obsolete_cutoff = data.obsolete_cutoff
     shard_state.settings_version = spec.settings_version
     background_tasks.append(serve_settings)
     incarnation = Incarnation(node_id=spec.node_id, run_id=spec.run_id)

@@ -11,8 +11,8 @@ from typing import Protocol
 import trio
 
 from pycluster.node._engine import Engine
+from pycluster.node.data_files.contents import is_newer, read_snapshot
 from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
-from pycluster.node.process.loading import is_snapshot_newer
 from pycluster.node.process.turns import TurnNotifier
 
 log = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ class RestartFile:
 def _remove(path: Path, new_name: str | None) -> None:
     # A thread could delete or replace a newer snapshot, so these calls block the event loop.
     try:
-        if new_name is None or is_snapshot_newer(path.with_name(new_name), path):
+        if new_name is None or is_newer(read_snapshot(path.with_name(new_name)), read_snapshot(path)):
             path.unlink()
         else:
             path.replace(path.with_name(new_name))

@@ -17,8 +17,8 @@ import attrs
 import trio
 
 from pycluster.node._engine import Engine, EngineError
+from pycluster.node.data_files.final_snapshot import mark_final
 from pycluster.node.process.final_rewrite import FinalRewrite
-from pycluster.node.process.final_snapshot import mark_final
 from pycluster.node.process.turns import TurnNotifier
 
 if TYPE_CHECKING:
@@ -265,10 +265,12 @@ class Shutdown:
             is_full_stop = self._cluster.is_cluster_stopping
             if await self._final_rewrite.run(saves_snapshot=saves_snapshot, is_full_stop=is_full_stop):
                 return True
+        cache_file = None if self._cluster is None or request.save is False else self._cluster.cache_file_name
         if saves_snapshot:
-            return await self._save(None)
-        if request.save is None and self._cluster is not None and (name := self._cluster.cache_file_name):
-            return await self._save(name)
+            # A cache does not load its regular RDB file.
+            return await self._save(None) and (cache_file is None or await self._save(cache_file))
+        if cache_file is not None:
+            return await self._save(cache_file)
         skip_save = request.save is False or handoff is _HandoffResult.PRIMARY_ELSEWHERE
         if skip_save or self._has_append_only_file:
             return True

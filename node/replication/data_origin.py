@@ -8,16 +8,14 @@ that has moved records the shards that it has left.
 import json
 import logging
 from pathlib import Path
-from typing import NamedTuple
 
 from pycluster.cluster.view import ShardId
-from pycluster.node.process.loading import StoredData
+from pycluster.node.data_files.contents import MOVE_RECORD_FILE_NAME
+from pycluster.node.data_files.plan import Provenance
 from pycluster.runtime import clock
 from pycluster.runtime.files import replace_file
 
 log = logging.getLogger(__name__)
-
-MOVE_RECORD_FILE_NAME = "moved.json"
 
 
 class DataOrigin:
@@ -25,27 +23,20 @@ class DataOrigin:
 
     Args:
         directory: The node's directory.
-        stored: The data that the node loads, if any.
+        data: The provenance of the data that the node loads.
         shard_id: The node's shard in its last saved view, or None if it has none. The node may have been
             moved while it was down.
     """
 
-    def __init__(self, directory: Path, stored: StoredData | None, shard_id: ShardId | None = None) -> None:
+    def __init__(self, directory: Path, data: Provenance, shard_id: ShardId | None = None) -> None:
         self._path = directory / MOVE_RECORD_FILE_NAME
         self._record = self._saved_record = b""
-        moved = _read_move_record(self._path)
-        self._former_shards = set() if moved is None else set(moved.former_shards)
-        stored_shard_id = "" if stored is None else stored.shard_id
-        if stored_shard_id:
-            # Data from a shard that the node never belonged to was copied here deliberately.
-            self._shard_id = shard_id if shard_id == stored_shard_id else None
-            self.is_foreign = stored_shard_id in self._former_shards
-            """Whether the data belongs to another shard."""
-        else:
-            # A node that has moved may have exited before it saved a view that shows the move.
-            self._shard_id = shard_id if moved is None else None
-            written_ms = 0 if stored is None else stored.written_ms
-            self.is_foreign = moved is not None and (moved.since_ms < 0 or written_ms < moved.since_ms)
+        self._former_shards = set() if data.moves is None else set(data.moves.former_shards)
+        # A node that has moved may have exited before it saved a view that shows the move.
+        is_view_current = shard_id == data.shard_id if data.shard_id else data.moves is None
+        self._shard_id = shard_id if is_view_current else None
+        self.is_foreign = data.is_foreign
+        """Whether the data belongs to another shard."""
 
     def record_shard(self, shard_id: ShardId) -> None:
         """Record that the node belongs to this shard."""
@@ -79,33 +70,3 @@ class DataOrigin:
         self.is_foreign = is_foreign
         record = {"whole_unix_ms": -1 if is_foreign else clock.unix_ms(), "left": sorted(self._former_shards)}
         self._record = json.dumps(record).encode()
-
-
-def former_shards(directory: Path) -> frozenset[ShardId]:
-    """Return the shards that the node has left."""
-    moved = _read_move_record(directory / MOVE_RECORD_FILE_NAME)
-    return frozenset() if moved is None else frozenset(moved.former_shards)
-
-
-class _MoveRecord(NamedTuple):
-    """A node's persistent record of its moves between shards.
-
-    ``former_shards`` lists the shards whose data is now obsolete. ``since_ms`` applies to files without a
-    shard id, such as those from older versions: files written since that time belong to the current shard.
-    ``since_ms`` is negative if no such file belongs to it yet.
-    """
-
-    since_ms: int
-    former_shards: tuple[ShardId, ...]
-
-
-def _read_move_record(path: Path) -> _MoveRecord | None:
-    """Read the record, or return None if the node has never moved."""
-    try:
-        record = json.loads(path.read_bytes())
-        return _MoveRecord(int(record["whole_unix_ms"]), tuple(map(str, record.get("left", ()))))
-    except FileNotFoundError:
-        return None
-    except (OSError, ValueError, KeyError, TypeError, AttributeError) as exc:
-        log.warning("ignoring invalid file %s: %s", path, exc)
-        return None

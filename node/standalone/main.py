@@ -6,22 +6,21 @@ therefore not import trio or attrs (which alone takes as long as all the others 
 tuples instead.
 """
 
-import logging
-import os
 import signal
 from functools import partial
 from pathlib import Path
 
-from pycluster.node._engine import DirectoryLockedError, Engine
+from pycluster.node._engine import Engine, EngineError
+from pycluster.node.data_files.apply import prepare_files
+from pycluster.node.data_files.contents import read_snapshot
 from pycluster.node.process import loading
 from pycluster.node.process.listening import listen, listen_memcached, listen_unix
 from pycluster.node.process.startup_loop import StartupLoop
 from pycluster.node.settings.baseline import current_settings
+from pycluster.node.standalone.persistence import default_aof_settings, lock_data_files
 from pycluster.node.standalone.spec import ListeningNode, StandaloneSpec
 from pycluster.runtime import clock
 from pycluster.runtime.lifecycle.pid_file import pid_file
-
-log = logging.getLogger(__name__)
 
 DEFERRED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """Signals that stay blocked until the node can handle them, because the node may have data to save as soon as
@@ -55,7 +54,8 @@ def run_standalone(spec: StandaloneSpec) -> bool:
 
 def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     """Start listening and loading the data files. Raises the same errors as :func:`run_standalone`."""
-    settings = {**spec.settings, "bind": spec.bind}
+    default_aof = default_aof_settings(spec)
+    settings = {**spec.settings, **default_aof, "bind": spec.bind}
     engine = Engine(config=settings, node_id=clock.new_node_id(), run_id=clock.new_node_id())
     if engine.config_get("aclfile")["aclfile"]:
         from pycluster.node.acl_file import load_acl_file
@@ -76,48 +76,21 @@ def open_standalone(spec: StandaloneSpec) -> ListeningNode:
     if spec.memcached_port:
         listen_memcached(engine, spec.bind, spec.memcached_port)
     listen_unix(engine)
+    configured = current_settings(engine)
+    try:
+        shared_snapshot = lock_data_files(engine, port or tls_port, spec)
+        _begin_loading(engine, shared_snapshot, has_default_aof=bool(default_aof))
+    except OSError as exc:
+        raise EngineError(f"cannot use the data files: {exc}") from exc
     if spec.settings_file is not None:
-        spec.settings_file.record_startup_adjustments(current_settings(engine))
-    own_snapshot = _lock_data_files(engine, port or tls_port, saves_by_default=spec.saves_by_default)
-    if Path(engine.config_get("dbfilename")["dbfilename"] + ".value-compression").exists():
-        # Release 0.5.0 recorded the setting in this marker file.
-        engine.assume_compressed_files()
-    stored = loading.find_stored_data(engine, Path())
-    if own_snapshot is not None:
-        engine.lock_directory(dbfilename=own_snapshot)
-    loading.begin_loading(engine, stored)
+        spec.settings_file.record_startup_adjustments(configured | engine.config_get("appendfilename"))
     return ListeningNode(spec, engine, port or tls_port)
 
 
-def _lock_data_files(engine: Engine, port: int, *, saves_by_default: bool) -> str | None:
-    """Lock the data files. A node that saves only by default can share its directory with other nodes.
-
-    Returns the name of such a node's own snapshot if it has none yet. The node must then load the shared
-    snapshot, which may hold the data of its earlier runs, and afterwards lock its own.
-
-    Raises `DirectoryLockedError` if another node has locked the files that this node was told to use.
-    """
-    settings = engine.config_get("*")
-    if settings["save"] and not os.access(".", os.W_OK | os.X_OK, effective_ids=True):
-        # If saving were enabled but impossible, the node would refuse to shut down.
-        consequence = "saving is disabled" if saves_by_default else "saves will fail"
-        log.warning("%s is not writable, so %s; set `dir` to use another directory", Path.cwd(), consequence)
-        if saves_by_default:
-            engine.config_set({"save": ""})
-    if not saves_by_default or settings["appendonly"] == "yes":
-        engine.lock_directory()
-        return None
-    shared = Path(settings["dbfilename"])
-    own = shared.with_stem(f"{shared.stem}-{port or Path(settings['unixsocket']).name}")
-    # A node keeps its own name, in whichever order the nodes start the next time.
-    if own.exists():
-        engine.lock_directory(dbfilename=str(own))
-        return None
-    if not Path(f"{own}.lock").exists():
-        try:
-            engine.lock_directory()
-        except DirectoryLockedError:
-            log.info("another node uses %s, so this node saves to %s", shared, own)
-        else:
-            return None
-    return str(own)
+def _begin_loading(engine: Engine, shared_snapshot: Path | None, *, has_default_aof: bool) -> None:
+    snapshot = shared_snapshot or Path(engine.config_get("dbfilename")["dbfilename"])
+    if Path(f"{snapshot}.value-compression").exists():
+        # Release 0.5.0 recorded the setting in this marker file.
+        engine.assume_compressed_files()
+    stored = prepare_files(engine, Path(), is_member=False, has_default_aof=has_default_aof).load
+    loading.begin_loading(engine, stored or read_snapshot(snapshot))

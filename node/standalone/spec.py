@@ -20,8 +20,9 @@ class StandaloneSpec(NamedTuple):
         tls_port: An additional TLS-only port, or 0.
         memcached_port: A port for memcached clients, or 0.
         primary: The host and port to replicate from at startup, until REPLICAOF changes it.
-        saves_by_default: The save points in ``settings`` are only a default. If another node has locked the
-            snapshot, this node uses one that is named after its port.
+        saves_by_default: The save points in ``settings`` are only a default. Unless ``appendonly`` is given,
+            the node then has an AOF too. If another node has locked the snapshot, this node uses one that is
+            named after its port.
         exit_if_save_fails: Whether a signal stops the node even if it cannot save its data.
         renamed: Maps command names to new names. An empty name disables the command.
         config_file: The configuration file that INFO reports; empty if there is none.

@@ -1,4 +1,4 @@
-"""The marker files with which release 0.7.0 recorded a node's persistence. See `node/obsolete_files.py`."""
+"""The marker files with which release 0.7.0 recorded a node's persistence."""
 
 import re
 from pathlib import Path

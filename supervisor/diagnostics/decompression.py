@@ -6,7 +6,7 @@ from pathlib import Path
 
 import attrs
 
-from pycluster.node.file_names import RESTART_FILE_NAME, SHUTDOWN_FILE_NAME
+from pycluster.node.data_files.scan import scan
 from pycluster.runtime.parsing.info import parse_info_fields
 from pycluster.runtime.redis_conf import ConfigFileError
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
@@ -173,11 +173,8 @@ def _measure(before: ClusterConfig, after: ClusterConfig, plan: NodePlan, reply:
 
 def _stored_bytes(folder: Path, settings: Mapping[str, str]) -> int:
     """Return the total size of the data files that a node could load. Raises `SupervisorError`."""
-    names = (settings.get("dbfilename", "dump.rdb"), RESTART_FILE_NAME, SHUTDOWN_FILE_NAME)
-    snapshots = (folder / name for name in names)
     try:
-        files = (*snapshots, *(folder / settings.get("appenddirname", "appendonlydir")).glob("*"))
-        return sum(each.stat().st_size for each in files if each.is_file())
+        return sum(each.stat().st_size for each in scan(folder, settings).loadable)
     except OSError as exc:
         raise SupervisorError(f"cannot read the data files in {folder}: {exc}") from exc
 

@@ -5,11 +5,12 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from pycluster.bus.spec import NODE_TIMEOUT_BETWEEN_HOSTS_MS_MIN, spec_fields_from_settings
-from pycluster.node.obsolete_files import loadable_files
+from pycluster.node.data_files.scan import scan
 from pycluster.runtime.bind import is_loopback
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import lease_error, load_persistent_state, multi_host_state
 from pycluster.supervisor.directory.layout import ClusterDirectory
+from pycluster.supervisor.directory.node_settings import effective_settings
 from pycluster.supervisor.errors import SupervisorError
 from pycluster.supervisor.hints import save_points_hint
 from pycluster.supervisor.wording import pluralize
@@ -65,16 +66,19 @@ def shutdown_warnings(directory: ClusterDirectory, config: ClusterConfig) -> lis
             return [
                 f"data is saved at this shutdown, but not periodically: {save_points_hint(directory.path)}"
             ]
-        return [_unsaved_data_warning(directory)] if config.nodes and not config.has_persistence else []
+        return (
+            [_unsaved_data_warning(directory, config)] if config.nodes and not config.has_persistence else []
+        )
     if not is_needed_for_quorum(state.committed_map, state.host_id):
         return []
     return ["the other hosts have no quorum without this one, and refuse writes until it is back"]
 
 
-def _unsaved_data_warning(directory: ClusterDirectory) -> str:
+def _unsaved_data_warning(directory: ClusterDirectory, config: ClusterConfig) -> str:
     """Describe the data that is lost by stopping without save points or an AOF."""
     nodes = directory.path / "nodes"
-    files = loadable_files(nodes)
+    scans = (scan(directory.node_directory(plan), effective_settings(config, plan)) for plan in config.nodes)
+    files = [file for each in scans for file in each.loadable]
     reason = "save points and the append-only file are disabled"
     if not files:
         return f"the data is not saved: {reason}"

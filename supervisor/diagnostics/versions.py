@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pycluster.node.data_files.scan import scan
 from pycluster.runtime.lifecycle.release import PREVIOUS_RELEASE, VERSION, is_outdated
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig
 from pycluster.supervisor.directory.bus_state import has_other_hosts, state_file_problem
@@ -86,7 +87,7 @@ def check_safe_to_stop(directory: ClusterDirectory, config: ClusterConfig) -> No
         for plan in config.active_nodes
         if (version := versions.get(plan.name))
         and is_outdated(version, "0.8.0")
-        and (has_other_hosts(directory) or any(directory.node_directory(plan).glob("*/*.aof")))
+        and (has_other_hosts(directory) or scan(directory.node_directory(plan), config.settings).aof_parts)
     ]
     if affected:
         raise InputError(

@@ -3,9 +3,7 @@
 import os
 from pathlib import Path
 
-from pycluster.node.file_names import DAMAGED_SUFFIX
-from pycluster.node.obsolete_files import is_moved_aside
-from pycluster.node.set_aside import set_aside_paths
+from pycluster.node.data_files.scan import scan
 from pycluster.runtime.parsing.info import keys_by_database
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.directory.layout import ClusterDirectory
@@ -24,7 +22,7 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
     folder, settings = ClusterDirectory(cluster_path).node_directory(plan), effective_settings(config, plan)
     if not os.access(folder, os.R_OK):
         return ""
-    if any(not is_moved_aside(each.parent) for each in folder.glob("*/*.manifest")):
+    if (files := scan(folder, settings)).has_manifest:
         return ""
     if reply.number("aof_enabled"):
         return "has keys that are not on disk: its append-only file is missing"
@@ -32,8 +30,7 @@ def describe_disk_problem(cluster_path: Path, config: ClusterConfig, plan: NodeP
     awaits_first_save = reply.number("rdb_changes_since_last_save") and not (
         reply.number("rdb_last_successful_save") or reply.number("rdb_last_load_keys_loaded")
     )
-    has_file = any(folder.glob("*.rdb")) or (folder / settings.get("dbfilename", "dump.rdb")).exists()
-    if has_file or awaits_first_save or not settings.get("save", "").strip():
+    if files.snapshots or awaits_first_save or not settings.get("save", "").strip():
         return ""
     return "has keys that are not on disk: its RDB snapshot is missing"
 
@@ -42,14 +39,14 @@ def set_aside_warnings(directory: ClusterDirectory, config: ClusterConfig) -> li
     """Name the data files that this host's nodes keep, but do not load. Blocks."""
     lines: list[str] = []
     for plan in config.active_nodes:
-        folder = directory.node_directory(plan)
+        files = scan(directory.node_directory(plan), effective_settings(config, plan))
         lines += (
             f"warning: {plan.name} could not load a damaged file, and has set it aside as {path}"
-            for path in sorted(folder.glob(f"*{DAMAGED_SUFFIX}"))
+            for path in files.damaged
         )
         lines += (
             f"warning: {plan.name} has set aside {path}, which may hold data that the cluster lacks; the "
             "node's log has the reason. Import its keys if you need them, and then delete it"
-            for path in set_aside_paths(folder)
+            for path in files.set_aside
         )
     return lines

@@ -8,6 +8,7 @@ import redis
 from support.cluster_state import wait_in_sync
 from support.command_line import CommandLine
 from support.crashes import crash_host
+from support.waiting import wait_until
 
 Up = Callable[..., int]
 CACHE = ("--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru")
@@ -61,17 +62,29 @@ def test_crash_after_a_rolling_restart_revives_nothing(
 
 
 @pytest.mark.extended
-def test_snapshot_of_a_users_save_is_loaded_after_a_crash(up: Up, command_line: CommandLine) -> None:
+@pytest.mark.parametrize("is_crash", [True, False], ids=["crash", "clean-stop"])
+def test_snapshot_of_a_users_save_is_set_aside(up: Up, command_line: CommandLine, *, is_crash: bool) -> None:
     port = up(*CACHE, nodes=1)
     connect(port).set("key", "saved")
     connect(port).save()
     connect(port).set("key", "current")
-    command_line.succeed("down")
+    if is_crash:
+        crash_host(command_line)
+    else:
+        command_line.succeed("down")
+    assert "has set aside" in command_line.succeed("up", "--detach")
+    assert connect(port).get("key") == (None if is_crash else "current")
+    assert snapshots(command_line) == ["dump.rdb.set-aside-1"]
+
+
+@pytest.mark.extended
+def test_cache_survives_shutdown_save(up: Up, command_line: CommandLine) -> None:
+    port = up(*CACHE, nodes=1)
+    connect(port).set("key", "value")
+    redis.Redis(port=port, retry=None).shutdown(save=True)
+    wait_until(lambda: "dump.rdb.set-aside-1" in snapshots(command_line), "the node's restart")
     command_line.succeed("up", "--detach")
-    assert connect(port).get("key") == "current"
-    crash_host(command_line)
-    command_line.succeed("up", "--detach")
-    assert connect(port).get("key") == "saved"
+    assert run(command_line, "GET", "key") == "value"
 
 
 @pytest.mark.extended

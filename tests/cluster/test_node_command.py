@@ -166,9 +166,13 @@ def test_only_one_node_may_persist_to_a_directory(tmp_path: Path) -> None:
             assert f"another node runs in {tmp_path}" in done.stderr
         # This node was given no persistence options, so it may share the directory.
         with _node("--dir", str(tmp_path)) as (_, other):
-            with pytest.raises(redis.ResponseError, match="Unable to turn on AOF"):
-                other.config_set("appendonly", "yes")
-            assert other.config_get("dbfilename") != client.config_get("dbfilename")
+            for name in ("dbfilename", "appendfilename"):
+                assert other.config_get(name) != client.config_get(name)
+        with (
+            _node("--dir", str(tmp_path), "--save", "") as (_, other),
+            pytest.raises(redis.ResponseError, match="Unable to turn on AOF"),
+        ):
+            other.config_set("appendonly", "yes")
         assert client.set("key", "value")
         # The directory lock is released when the process dies.
         process.kill()
@@ -182,6 +186,8 @@ def test_nodes_that_share_a_directory_keep_their_own_data_in_any_start_order(tmp
     for ports, is_restart in (((first, first + 1), False), ((first + 1, first), True)):
         with ExitStack() as stack:
             nodes = {port: stack.enter_context(_node("--dir", str(tmp_path), port=port)) for port in ports}
+            # A node listens before it selects its files.
+            assert all(client.ping() for _, client in nodes.values())
             for port, (process, client) in nodes.items():
                 assert client.set("port", port, get=True) == (str(port) if is_restart else None)
                 process.terminate()

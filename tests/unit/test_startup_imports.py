@@ -26,7 +26,7 @@ ALLOWED_IMPORTERS = (
     # The command line runs before the process starts to serve.
     "pycluster.cli.",
     # Compares the data files before they are loaded.
-    "pycluster.node.process.loading.",
+    "pycluster.node.data_files.contents.",
     # Exports `LocalCluster` to tests.
     "pycluster.supervisor.<module>",
     # Checks first that the files are unchanged.

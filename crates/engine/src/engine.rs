@@ -273,21 +273,21 @@ impl Engine {
         Ok(self.reactor.resume(&mut self.core, key)?)
     }
 
-    /// Locks the data directory, if the settings enable the AOF or save points. `dbfilename` first replaces
-    /// that protected setting.
+    /// Locks the data directory, if the settings enable the AOF or save points. `names` first replaces the
+    /// protected settings `dbfilename` and `appendfilename`.
     ///
     /// # Errors
     /// Another node holds the lock.
-    pub fn lock_directory(&mut self, dbfilename: Option<String>) -> Result<(), DirectoryLockedError> {
+    pub fn lock_directory(&mut self, names: Option<(String, String)>) -> Result<(), DirectoryLockedError> {
         let Server { config, persistence, .. } = &mut self.core.server;
-        if let Some(name) = dbfilename {
-            config.dbfilename = name;
+        if let Some(names) = names {
+            (config.dbfilename, config.aof.prefix) = names;
         }
         let locks = &mut persistence.file_locks;
-        if config.aof.enabled {
-            locks.lock_aof(config)?;
+        if !config.save.is_empty() {
+            locks.lock_rdb(config)?;
         }
-        if config.save.is_empty() { Ok(()) } else { locks.lock_rdb(config) }
+        if config.aof.enabled { locks.lock_aof(config) } else { Ok(()) }
     }
 
     /// Sets the assignment of slots to nodes.

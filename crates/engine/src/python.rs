@@ -75,11 +75,9 @@ impl Engine {
         Ok(Self(Mutex::new(engine)))
     }
 
-    #[pyo3(signature = (*, dbfilename = None))]
-    fn lock_directory(&mut self, dbfilename: Option<String>) -> PyResult<()> {
-        self.core()
-            .lock_directory(dbfilename)
-            .map_err(|taken| DirectoryLockedError::new_err(taken.to_string()))
+    #[pyo3(signature = (*, names = None))]
+    fn lock_directory(&mut self, names: Option<(String, String)>) -> PyResult<()> {
+        self.core().lock_directory(names).map_err(|taken| DirectoryLockedError::new_err(taken.to_string()))
     }
 
     fn stored_aof<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {

@@ -8,6 +8,7 @@ from pathlib import Path
 import attrs
 
 from pycluster.cluster.map.cluster_map import ClusterMap, MemberRecord
+from pycluster.node.data_files.scan import scan
 from pycluster.runtime.parsing.info import PARSE_ERRORS, keys_by_database, parse_info_fields
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
 from pycluster.supervisor.configuration.memory import NOEVICTION, PROTECT_SETTING, is_cache_policy
@@ -256,14 +257,16 @@ def _query_memory(node: NodeState[None]) -> _MemoryUsage | None:
 
 def _latest_snapshot(folder: Path, settings: Mapping[str, str]) -> Path | None:
     """Return the snapshot or AOF base that a node will load; None if its log is long. Raises `OSError`."""
-    dump = folder / settings.get("dbfilename", "dump.rdb")
-    if settings.get("appendonly") != "yes":
-        files = [*folder.glob("*.rdb"), *([dump] if dump.exists() else [])]
-        return max(files, key=lambda each: each.stat().st_mtime_ns, default=dump)
-    aof = folder / settings.get("appenddirname", "appendonlydir")
-    if sum(each.stat().st_size for each in aof.glob("*.aof")) > _NEGLIGIBLE_LOG_BYTES:
-        return None
-    return max(aof.glob("*.base.rdb"), key=lambda each: each.stat().st_mtime_ns, default=dump)
+    files = scan(folder, settings)
+    candidates = files.snapshots
+    if settings.get("appendonly") == "yes":
+        candidates = [each for each in files.aof_parts if each.suffix == ".rdb"]
+        if (
+            sum(each.stat().st_size for each in files.aof_parts if each.suffix == ".aof")
+            > _NEGLIGIBLE_LOG_BYTES
+        ):
+            return None
+    return max(candidates, key=lambda each: each.stat().st_mtime_ns, default=files.dump)
 
 
 def _memory_from_snapshot(

@@ -9,7 +9,7 @@ from pycluster.supervisor.directory.layout import ClusterDirectory
 from pycluster.supervisor.errors import InputError, translate_file_errors
 from pycluster.supervisor.hints import format_command
 lazy from pycluster.node._engine import check_aof, check_rdb
-lazy from pycluster.node.obsolete_files import is_moved_aside
+lazy from pycluster.node.data_files.scan import scan
 lazy from pycluster.supervisor.monitoring.collector import probe_nodes
 
 # The engine's default, which matches Redis.
@@ -48,20 +48,19 @@ def _check_nodes(
             plan, count, {number: state.keys_count for number, state in reply.databases.items()}
         )
     for plan in plans:
-        # A running node's other RDB files are temporary, or are listed in the AOF's manifest.
-        pattern = before.settings.get("dbfilename", "dump.rdb") if plan.node_id in alive else "**/*.rdb"
-        for dump in directory.node_directory(plan).glob(pattern):
-            if not is_moved_aside(dump.parent):
-                with translate_file_errors(f"cannot read {dump}"):
-                    stored = {number: keys for number, (keys, _) in check_rdb(dump)["databases"].items()}
-                _check_keys_in_range(plan, count, stored, is_snapshot=True)
-        for manifest in directory.node_directory(plan).rglob("*.manifest"):
-            if not is_moved_aside(manifest.parent) and (highest := _highest_database(manifest)) >= count:
-                raise InputError(
-                    f"{_option(plan)} {count} is too low: the AOF of node {plan.name} has writes to database "
-                    f"{highest}; use at least {_option(plan)} {highest + 1}, or empty that database, write "
-                    "to database 0, and then run BGREWRITEAOF on the node"
-                )
+        files = scan(directory.node_directory(plan), before.settings)
+        # A running node can replace an AOF's base at any time, so its manifest is checked instead.
+        bases = [] if plan.node_id in alive else [each for each in files.aof_parts if each.suffix == ".rdb"]
+        for dump in (*files.snapshots, *bases):
+            with translate_file_errors(f"cannot read {dump}"):
+                stored = {number: keys for number, (keys, _) in check_rdb(dump)["databases"].items()}
+            _check_keys_in_range(plan, count, stored, is_snapshot=True)
+        if files.has_manifest and (highest := _highest_database(files.manifest)) >= count:
+            raise InputError(
+                f"{_option(plan)} {count} is too low: the AOF of node {plan.name} has writes to database "
+                f"{highest}; use at least {_option(plan)} {highest + 1}, or empty that database, write "
+                "to database 0, and then run BGREWRITEAOF on the node"
+            )
 
 
 def _highest_database(manifest: Path) -> int:

@@ -8,8 +8,8 @@ import attrs
 
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.view import ClusterView
-from pycluster.node.file_names import DAMAGED_SUFFIX
-from pycluster.node.set_aside import next_set_aside_path
+from pycluster.node.data_files.scan import scan
+from pycluster.node.data_files.set_aside import next_set_aside_path
 from pycluster.shared_state.initial_state import STATE_FILE_NAME
 from pycluster.shared_state.view_file import VIEW_FILE_NAME, load_view
 from pycluster.supervisor.configuration.cluster_config import ClusterConfig, NodePlan
@@ -79,11 +79,11 @@ def check_files(files: ClusterFiles, format_cmd: CommandFormatter) -> Iterator[F
 
 def check_damaged_files(directory: ClusterDirectory, cluster: CheckContext) -> Iterator[Finding]:
     """Report the data files that this host's nodes could not load, unless a sync is replacing them."""
-    shards: dict[str, dict[NodePlan, list[Path]]] = {}
+    shards: dict[str, dict[NodePlan, Sequence[Path]]] = {}
     for plan, reply in cluster.local_replies:
         if reply.link in ("up", "sync") or reply.is_loading:
             continue
-        if paths := sorted(directory.node_directory(plan).glob(f"*{DAMAGED_SUFFIX}")):
+        if paths := scan(directory.node_directory(plan), {}).damaged:
             record = cluster.view.get(plan.node_id)
             shards.setdefault(plan.node_id if record is None else record.shard_id, {})[plan] = paths
     for nodes in shards.values():

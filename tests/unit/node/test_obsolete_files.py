@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 from unit.node.test_loading import DUMP, FakeEngine
 
-from pycluster.node import obsolete_files
-from pycluster.node.process.loading import find_stored_data
+from pycluster.node.data_files import obsolete
+from pycluster.node.data_files.apply import prepare_files
+from pycluster.node.data_files.scan import scan
 
 AOF = "appendonlydir"
 SAVED_S = 1_700_000_000
@@ -43,40 +44,40 @@ def test_marked_files_are_not_loaded_with_persistence(tmp_path: Path, event: str
         os.utime(node / DUMP, (copied_s, copied_s))
     if event == "crash":
         (node / AOF).rename(node / f"{AOF}.obsolete-0-0")
-    assert find_stored_data(FakeEngine(save="60 1"), node, is_member=True) is None
+    assert prepare_files(FakeEngine(save="60 1"), node, is_member=True).load is None
     assert names(node) == [f"{AOF}.obsolete-0-0", f"{DUMP}.obsolete-0-0"]
-    assert not obsolete_files.loadable_files(tmp_path)
+    assert not scan(node, {}).loadable
 
 
 def test_save_after_the_marker_is_kept(tmp_path: Path) -> None:
     write_files(tmp_path, SAVED_S + 1)
     mark_disabled(tmp_path)
-    assert find_stored_data(FakeEngine(), tmp_path, is_member=True)
+    assert prepare_files(FakeEngine(), tmp_path, is_member=True).load
     assert names(tmp_path) == [f"{AOF}.obsolete-0-0", DUMP]
 
 
 def test_standalone_node_loads_marked_files(tmp_path: Path) -> None:
     write_files(tmp_path)
     mark_disabled(tmp_path)
-    assert find_stored_data(FakeEngine(), tmp_path)
+    assert prepare_files(FakeEngine(), tmp_path, is_member=False).load
 
 
 @pytest.mark.parametrize("field", [b"", b"\xfa\x13pycluster-persisted\x03yes"], ids=["0.7.0", "current"])
 def test_enabled_marker_stays_until_the_snapshot_replaces_it(tmp_path: Path, field: bytes) -> None:
     write_files(tmp_path, field=field)
     (tmp_path / "persistence.on").touch()
-    assert find_stored_data(FakeEngine(), tmp_path, is_member=True)
-    assert obsolete_files.is_written_with_persistence(tmp_path / DUMP)
+    assert prepare_files(FakeEngine(), tmp_path, is_member=True).load
+    assert obsolete.is_written_with_persistence(tmp_path / DUMP)
     assert (tmp_path / "persistence.on").exists() is not bool(field)
 
 
 def test_only_the_latest_obsolete_files_are_kept(tmp_path: Path) -> None:
     for offset in (9, 10, 10):
         write_files(tmp_path)
-        obsolete_files.delete_predecessors(obsolete_files.move_aside(tmp_path, (AOF, DUMP), (3, offset)))
-    obsolete_files.delete_predecessors(obsolete_files.move_aside(tmp_path, (AOF, DUMP), (4, 11)))
+        obsolete.delete_predecessors(obsolete.move_aside(tmp_path, (AOF, DUMP), (3, offset)))
+    obsolete.delete_predecessors(obsolete.move_aside(tmp_path, (AOF, DUMP), (4, 11)))
     assert names(tmp_path) == [f"{AOF}.obsolete-3-10", f"{DUMP}.obsolete-3-10", "unsaved.obsolete-4-11"]
-    assert obsolete_files.latest_cutoff(tmp_path) == (4, 11)
+    assert obsolete.latest_cutoff(tmp_path) == (4, 11)
 
 
 def test_files_are_moved_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -87,5 +88,5 @@ def test_files_are_moved_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.Monk
     for method in ("touch", "mkdir", "write_text", "write_bytes"):
         monkeypatch.setattr(Path, method, fail)
     for _ in range(2):
-        obsolete_files.move_aside(tmp_path, (AOF, DUMP), (3, 9))
+        obsolete.move_aside(tmp_path, (AOF, DUMP), (3, 9))
     assert names(tmp_path) == [f"{AOF}.obsolete-3-9", f"{DUMP}.obsolete-3-9"]

@@ -15,7 +15,9 @@ from pycluster.cluster.messages.incarnations import NodeDirective, ReplicationSt
 from pycluster.cluster.replication_position import MAX_REPLICA_LAG_MS, ReplicationPosition
 from pycluster.cluster.shard_mode import Consistency, ShardMode
 from pycluster.node import _engine
-from pycluster.node.process.loading import StoredData
+from pycluster.node.data_files.contents import Contents, StoredData, read_move_record
+from pycluster.node.data_files.plan import Rules, plan
+from pycluster.node.data_files.scan import scan
 from pycluster.node.process.turns import TurnNotifier
 from pycluster.node.replication.data_origin import DataOrigin
 from pycluster.node.replication.shard_state import NO_FAILOVER_SETTING, ShardState
@@ -111,12 +113,10 @@ class NodeHarness:
     ) -> None:
         self.engine = FakeEngine()
         position = (1, "history", 7, shard_id) if shard_id else None
-        stored = (
-            None
-            if written_ms is None
-            else StoredData("dump.rdb", directory / "dump.rdb", position, written_ms)
-        )
-        self.origin = DataOrigin(directory, stored, saved_shard_id)
+        stored = None if written_ms is None else StoredData(directory / "dump.rdb", position, written_ms)
+        contents = Contents(dump=stored, moves=read_move_record(directory))
+        data = plan(scan(directory, {}), contents, Rules(is_member=True)).provenance
+        self.origin = DataOrigin(directory, data, saved_shard_id)
         self.link = FakeLink()
         self.shard_state = ShardState(self.engine, self.link, TurnNotifier(), self.origin, written_ms)
         self.shard_state._is_loaded = True

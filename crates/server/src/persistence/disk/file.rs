@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pycluster_store::rdb::{OutputFinisher, Piece};
 use rustix::fs::{Advice, fadvise};
 
+use super::header_record::publish_with_record;
 use super::{FileOptions, LatencyGauge, OpenMode, PageCachePolicy};
 
 /// The size of the write buffer.
@@ -24,6 +25,7 @@ pub(super) struct OutputFile {
     /// For an RDB file, the stage that compresses strings and computes the checksum.
     finisher: Option<OutputFinisher>,
     buffered: BufferedFile,
+    header_record: PathBuf,
 }
 
 /// A file with a write buffer and incremental writeback.
@@ -59,7 +61,7 @@ impl OutputFile {
             latency,
         };
         let finisher = options.rdb.map(|rdb| OutputFinisher::new(rdb.compress, rdb.checksum));
-        Ok(Self { path: options.path, finisher, buffered })
+        Ok(Self { path: options.path, finisher, buffered, header_record: options.header_record })
     }
 
     /// Writes raw bytes. They are flushed to the kernel immediately, unless this is an RDB file.
@@ -115,9 +117,13 @@ impl OutputFile {
         self.buffered.flush().map_err(|error| ("write", error))?;
         let BufferedFile { file, latency, .. } = &self.buffered;
         latency.measure(|| file.sync_all()).map_err(|error| ("sync", error))?;
-        latency.measure(|| std::fs::rename(&self.path, to)).map_err(|error| ("rename", error))?;
-        // Without a directory fsync, a crash could undo the rename.
-        latency.measure(|| sync_directory_of(to)).map_err(|error| ("sync the directory of", error))?;
+        latency.measure(|| {
+            publish_with_record(&self.path, &self.header_record, || {
+                std::fs::rename(&self.path, to).map_err(|error| ("rename", error))?;
+                // Without a directory fsync, a crash could undo the rename.
+                sync_directory_of(to).map_err(|error| ("sync the directory of", error))
+            })
+        })?;
         Ok(self.buffered.written_bytes)
     }
 }

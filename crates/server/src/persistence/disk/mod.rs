@@ -7,6 +7,7 @@
 //! An error is reported once per file. Later jobs for that file are skipped, except for [`Job::Abandon`].
 
 mod file;
+mod header_record;
 mod latency;
 mod lock;
 mod thread;
@@ -69,6 +70,8 @@ pub struct FileOptions {
     pub(crate) sync_every_bytes: Option<u64>,
     /// Whether ranges stay in the page cache after that writeback.
     pub cache: PageCachePolicy,
+    /// The file that records the header of the published file, if it exists.
+    pub(crate) header_record: PathBuf,
 }
 
 /// The payload of a write job.

@@ -25,6 +25,7 @@ pub struct FileSettings {
     pub rdb: RdbOptions,
     pub(crate) incremental_fsync: bool,
     pub cache: PageCachePolicy,
+    pub(crate) header_record: PathBuf,
 }
 
 /// A snapshot sink that writes to a file.
@@ -40,7 +41,7 @@ impl FileSink {
     /// # Errors
     /// Fails if the disk thread cannot be spawned. I/O errors arrive later, as reports from `disk`.
     pub fn open(disk: &mut Disk, settings: FileSettings) -> io::Result<Self> {
-        let FileSettings { path, rdb, incremental_fsync, cache } = settings;
+        let FileSettings { path, rdb, incremental_fsync, cache, header_record } = settings;
         let file = disk.next_file_id();
         let options = FileOptions {
             path: temporary_path(&path),
@@ -48,6 +49,7 @@ impl FileSink {
             rdb: Some(rdb),
             sync_every_bytes: incremental_fsync.then_some(SYNC_EVERY_BYTES),
             cache,
+            header_record,
         };
         disk.submit(Job::Open(file, options))?;
         Ok(Self { file, path })

@@ -17,8 +17,8 @@ use crate::server::Server;
 use pycluster_store::rdb::SUBSCRIPTIONS_AUX_FIELD;
 
 /// The auxiliary field that is present if a cluster node had save points or an AOF when the save began. Such
-/// a snapshot becomes obsolete when persistence is turned off. `node/obsolete_files.py` reads the field, and
-/// expects it uncompressed and right after the base header.
+/// a snapshot becomes obsolete when persistence is turned off. `node/data_files/obsolete.py` reads the field,
+/// and expects it uncompressed and right after the base header.
 const PERSISTED_AUX_FIELD: &str = "pycluster-persisted";
 
 /// Starts a snapshot of the keyspace, which appears at `path` once complete. No other snapshot may be
@@ -37,7 +37,10 @@ pub(crate) fn begin_file_snapshot(
         return Err(io::Error::other("the snapshot of a full sync is still being loaded"));
     }
     let config = &server.config;
+    let record_name =
+        format!("{}-{}.header", config.aof.prefix, path.file_name().unwrap_or_default().display());
     let settings = FileSettings {
+        header_record: config.directory().join(&config.aof.dir_name).join(record_name),
         path,
         rdb: RdbOptions { compress: config.rdb_compression, checksum: config.rdb_checksum },
         incremental_fsync: config.rdb_save_incremental_fsync,

@@ -11,7 +11,6 @@ import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from pycluster.node.file_names import DAMAGED_SUFFIX, SET_ASIDE_NAME
 from pycluster.runtime.files import sync_directory
 from pycluster.shared_state.migrations.persistence_markers import (
     is_marked_obsolete,
@@ -71,20 +70,16 @@ def delete_predecessors(paths: Iterable[Path]) -> None:
 
 
 def latest_cutoff(directory: Path) -> tuple[int, int]:
-    """Return the highest cutoff in a node's directory, or zeros if there is none. Raises `OSError`."""
-    matches = (_OBSOLETE_NAME.fullmatch(path.name) for path in directory.iterdir())
+    """Return the highest cutoff in a node's directory, or zeros if there is none."""
+    matches = (_OBSOLETE_NAME.fullmatch(path.name) for path in directory.glob("*.obsolete-*"))
     return max(((int(each[2]), int(each[3])) for each in matches if each), default=(0, 0))
-
-
-def is_moved_aside(path: Path) -> bool:
-    """Return whether `path` is a snapshot or an AOF directory that is obsolete, damaged or set aside."""
-    is_numbered = _OBSOLETE_NAME.fullmatch(path.name) or SET_ASIDE_NAME.fullmatch(path.name)
-    return is_numbered is not None or path.suffix == DAMAGED_SUFFIX
 
 
 def is_written_with_persistence(snapshot: Path) -> bool:
     """Return whether a snapshot exists and is not from an explicit `SAVE` of a node without persistence."""
-    return snapshot.is_file() and (is_marked_persistent(snapshot) or _has_persisted_field(snapshot))
+    return snapshot.is_file() and (
+        is_marked_persistent(snapshot) or _PERSISTED_FIELD in read_header(snapshot)
+    )
 
 
 def migrate_markers(snapshot: Path, aof_name: str) -> None:
@@ -94,19 +89,13 @@ def migrate_markers(snapshot: Path, aof_name: str) -> None:
     """
     if names := [name for name in (aof_name, snapshot.name) if is_marked_obsolete(snapshot.parent / name)]:
         delete_predecessors(move_aside(snapshot.parent, names, (0, 0)))
-    elif not snapshot.is_file() or _has_persisted_field(snapshot):
+    elif not snapshot.is_file() or _PERSISTED_FIELD in read_header(snapshot):
         remove_markers(snapshot.parent)
 
 
-def loadable_files(nodes: Path) -> list[Path]:
-    """Return the data files that are not obsolete, in all node directories below `nodes`."""
-    return [file for file in nodes.glob("*/*.rdb") if not is_marked_obsolete(file)] + [
-        file
-        for file in nodes.glob("*/*/*.aof")
-        if not (is_moved_aside(file.parent) or is_marked_obsolete(file.parent))
-    ]
-
-
-def _has_persisted_field(snapshot: Path) -> bool:
+def read_header(snapshot: Path) -> bytes:
+    """Return a snapshot's first bytes, padded with zeros if it is shorter or missing. Raises `OSError`."""
+    if not snapshot.is_file():
+        return bytes(_HEADER_BYTES)
     with snapshot.open("rb") as file:
-        return _PERSISTED_FIELD in file.read(_HEADER_BYTES)
+        return file.read(_HEADER_BYTES).ljust(_HEADER_BYTES, b"\0")

@@ -9,12 +9,12 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from pycluster.node.file_names import SET_ASIDE_NAME
-from pycluster.node.obsolete_files import delete_predecessors
+from pycluster.node.data_files.obsolete import delete_predecessors
 from pycluster.runtime.files import sync_directory
 
 log = logging.getLogger(__name__)
 
+_SET_ASIDE_NAME = re.compile(r"(.+)\.set-aside-(\d+)")
 SET_ASIDE_MAX = 3
 """How many files of one name a node keeps. The next one replaces the oldest."""
 
@@ -28,8 +28,6 @@ def set_aside(path: Path, reason: str, *, name: str = "") -> None:
 
 def set_aside_files(folder: Path, files: Sequence[Path], reason: str) -> None:
     """Move some files of an AOF directory, which standalone nodes can share. Raises `OSError`."""
-    if not files:
-        return
     target = next_set_aside_path(folder)
     target.mkdir()
     for file in files:
@@ -54,7 +52,7 @@ def set_aside_links(path: Path, reason: str) -> None:
 
 def set_aside_paths(directory: Path, name: str = "") -> list[Path]:
     """Return what a node has set aside under `name` or any name, oldest first."""
-    matches = (SET_ASIDE_NAME.fullmatch(path.name) for path in directory.glob("*.set-aside-*"))
+    matches = (_SET_ASIDE_NAME.fullmatch(path.name) for path in directory.glob("*.set-aside-*"))
     found = sorted((int(each[2]), each[0]) for each in matches if each and name in ("", each[1]))
     return [directory / each for _, each in found]
 
@@ -67,9 +65,9 @@ def next_set_aside_path(path: Path) -> Path:
 
 
 def aof_files(folder: Path, prefix: str) -> list[Path]:
-    """Return the base and incremental files with data in an AOF directory, whatever its manifest lists."""
+    """Return the base and incremental files in an AOF directory, whatever its manifest lists."""
     name = re.compile(rf"{re.escape(prefix)}\.\d+\.(base|incr)\.(rdb|aof)")
-    return sorted(path for path in folder.glob("*") if name.fullmatch(path.name) and path.stat().st_size)
+    return sorted(path for path in folder.glob("*") if name.fullmatch(path.name))
 
 
 def _finish(path: Path, target: Path, reason: str) -> None:
