@@ -53,7 +53,7 @@ def shard_settings(config: ClusterConfig, plain_port: int) -> Resolved:
     is_redis_store = is_redis_shard(config, plain_port) and not is_cache(settings.values)
     if settings.values.get("consistency", "").lower() == Consistency.EVENTUAL.value:
         return settings.overridden(Source.DEFAULT, {CONSISTENCY_DEFAULT_SETTING: Consistency.EVENTUAL.value})
-    if config.has_shard_defaults and is_redis_store:
+    if is_redis_store:
         return settings.overridden(
             Source.DEFAULT, {CONSISTENCY_DEFAULT_SETTING: Consistency.REPLICATED.value}
         )

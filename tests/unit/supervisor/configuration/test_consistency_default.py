@@ -1,6 +1,5 @@
 """Which shards get replicated mode by default."""
 
-import attrs
 import pytest
 
 from pycluster.supervisor.changes.options.up_options import UpOptions
@@ -47,10 +46,6 @@ def test_only_explicit_eventual_mode_ends_the_wait_of_deletions(
     settings: dict[str, str], expected: str | None
 ) -> None:
     assert shard_settings(_config(settings, {}), 0).values.get("consistency-default") == expected
-
-
-def test_host_that_is_being_upgraded_assigns_no_setting_that_its_old_nodes_lack() -> None:
-    assert _replicated_ports(attrs.evolve(_config({}, {}), defaulted=())) == []
 
 
 def test_acknowledged_port_needs_a_replica() -> None:
