@@ -275,6 +275,8 @@ class NodeRestarter:
                 notes.show(backfills)
                 last_progress_ms = clock.monotonic_ms()
             elif writing := unready.get(Obstacle.INCOMPLETE_AOF.value):
+                if not has_waited:
+                    log.info("%s: waiting until %s has completed its AOF", node.name, writing)
                 if waited_ms >= AOF_TIMEOUT_S * 1_000:
                     raise StartError(f"{node.name} was not restarted, because {describe_slow_aof(writing)}")
             elif not (outdated := unready.get(Obstacle.OUTDATED_SETTINGS.value)):

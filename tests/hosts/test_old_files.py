@@ -39,6 +39,18 @@ def pair(hosts: tuple[Host, ...]) -> Iterator[tuple[Host, Host]]:
         yield first, second
 
 
+def test_restart_waits_until_the_aof_is_complete(pair: tuple[Host, Host]) -> None:
+    first, second = pair
+    log, process = first.cli.directory.supervisor_log, first.cli.node_process(0)
+    with ThreadPoolExecutor() as threads:
+        restart = threads.submit(first.cli.succeed, "restart", first.cli.config.nodes[0].name)
+        wait_until(lambda: "has completed its AOF" in log.read_text(), "the restart to wait")
+        assert (first.set("late", "write"), process.is_alive()) == ("", True)
+        second.node().config_set("rdb-key-save-delay", 0)
+        restart.result()
+    assert second.node().info("replication")["role"] == "master"
+
+
 def test_down_switches_over_only_once_the_aof_is_complete(pair: tuple[Host, Host]) -> None:
     first, second = pair
     log = first.cli.directory.node_log(first.cli.config.nodes[0])
