@@ -109,9 +109,8 @@ def _trust_own_state(self: StaleStateCheck, *_args: object) -> None:
 def _consider_only_the_primary(
     shard: ShardRecord, members: Iterable[MemberRecord], incarnations: IncarnationTable, rules: FailoverRules
 ) -> candidates.Candidates:
-    return _original_collect_candidates(
-        shard, [each for each in members if each.node_id == shard.primary_id], incarnations, rules
-    )
+    primary = [each for each in members if each.node_id == shard.primary_id]
+    return _original_collect_candidates(attrs.evolve(shard, in_sync_set=()), primary, incarnations, rules)
 
 
 def _own_accepted_map(self: Host) -> ClusterMap:
