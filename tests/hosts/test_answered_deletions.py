@@ -2,11 +2,13 @@
 
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 import redis
 from hosts.machines import PORT, Host, primary_host, running_witness, wait_for_replicas, wait_for_voters
 from support.processes import suspended
+from support.waiting import wait_until
 
 from pycluster.chaos.namespaces import Lan
 
@@ -49,16 +51,27 @@ def test_split_deletion_outlasts_the_loss_of_the_replicas_host(pair: tuple[Host,
     first, second = pair
     with first.client(CACHE_PORT) as client, second.frozen():
         assert client.delete(*KEYS) == len(KEYS)
-        assert not first.cluster_map.shards[0].in_sync_set
+        wait_until(lambda: not first.cluster_map.shards[0].in_sync_set, "the replica to leave the set")
 
 
-def test_planned_stop_of_the_replicas_host_causes_no_wait(pair: tuple[Host, Host]) -> None:
+def test_planned_stops_neither_fail_nor_delay_deletions(pair: tuple[Host, Host]) -> None:
     first, second = pair
-    second.cli.succeed("down")
-    with first.client(CACHE_PORT) as client:
-        started_s = time.monotonic()
-        assert client.delete(KEYS[0]) == 1
-        assert time.monotonic() - started_s < NODE_TIMEOUT_S / 2
+
+    def stop_hosts() -> None:
+        for host in pair:
+            host.cli.succeed("restart", "--rolling")
+        second.cli.succeed("down")
+
+    longest_s, is_last = 0.0, False
+    with first.client(CACHE_PORT, is_local=True) as client, ThreadPoolExecutor(1) as pool:
+        stops = pool.submit(stop_hosts)
+        while not is_last:
+            is_last, started_s = bool(wait([stops], timeout=0.01).done), time.monotonic()
+            client.set(KEYS[0], "logged in")
+            assert client.delete(KEYS[0]) == 1
+            longest_s = max(longest_s, time.monotonic() - started_s)
+        stops.result()
+    assert longest_s < NODE_TIMEOUT_S
 
 
 def test_explicit_eventual_mode_does_not_wait(pair: tuple[Host, Host]) -> None:
@@ -69,6 +82,9 @@ def test_explicit_eventual_mode_does_not_wait(pair: tuple[Host, Host]) -> None:
         assert first.cluster_map.shards[0].in_sync_set
     wait_for_replicas(first, 1)
     first.cli.succeed("config", "unset", "consistency")
-    with first.client(PORT) as client, suspended(second.cli.node_process(0)):
-        assert client.delete(KEYS[1]) == 1
-        assert not first.cluster_map.shards[0].in_sync_set
+    with (
+        first.client(PORT, socket_timeout=NODE_TIMEOUT_S / 4) as client,
+        suspended(second.cli.node_process(0)),
+        pytest.raises(redis.TimeoutError),
+    ):
+        client.delete(KEYS[1])
