@@ -84,19 +84,23 @@ impl Replication {
     }
 
     /// Returns whether the proposed replicas on other hosts have every write that was answered without them.
+    /// A failover may promote any member, so each new member also needs every durable checkpoint.
     pub fn is_next_remote_set_confirmed(&self, clients: &Clients) -> bool {
-        let next = &self.remote.next;
+        let RemoteReplicas { committed, next, .. } = &self.remote;
+        let joining: Vec<_> = next.iter().filter(|run_id| !committed.contains(run_id)).cloned().collect();
+        let joined_offset = quorum_offset(joining.len(), acknowledged_offsets(self, clients, Some(&joining)));
         next.is_empty()
-            || acknowledged_offsets(self, clients, Some(next))
-                .any(|offset| offset >= self.next_remote_since_offset)
+            || (joined_offset >= self.progress.checkpoint_offset
+                && acknowledged_offsets(self, clients, Some(next))
+                    .any(|offset| offset >= self.next_remote_since_offset))
     }
 
-    /// Returns whether every in-sync replica has acknowledged the stream up to `offset`.
+    /// Returns whether every in-sync replica, and every proposed one on another host, has acknowledged the stream up to `offset`.
     pub(crate) fn is_on_all_in_sync_replicas(&self, clients: &Clients, offset: u64) -> bool {
         self.in_sync
             .in_sync_set
             .iter()
-            .chain([&self.remote.committed])
+            .chain([&self.remote.committed, &self.remote.next])
             .all(|set| quorum_offset(set.len(), acknowledged_offsets(self, clients, Some(set))) >= offset)
     }
 

@@ -52,11 +52,19 @@ pub struct ReplicaProgress {
     up_to_date: Vec<Vec<u8>>,
     /// The up-to-date replicas whose link is down.
     disconnected: Vec<DisconnectedReplica>,
+    /// The highest offset of a checkpoint that was reported as durable.
+    pub(crate) checkpoint_offset: u64,
 }
 
 impl ReplicaProgress {
-    /// Returns the offset that a replica must have reached to be up to date.
+    /// Returns the offset that a replica must have reached to replace this node after a crash. A replica that
+    /// was not yet in sync may be up to date and still lack a durable checkpoint.
     pub(crate) fn required_offset(&self) -> u64 {
+        self.sampled_offset().max(self.checkpoint_offset)
+    }
+
+    /// Returns the offset that a replica must have reached to be up to date.
+    fn sampled_offset(&self) -> u64 {
         self.offset_samples.front().map_or(0, |(_, offset)| *offset)
     }
 
@@ -79,7 +87,7 @@ impl ReplicaProgress {
     }
 
     fn meets_lag_limit(&self, acknowledged: u64, last_ack_us: u64) -> bool {
-        acknowledged >= self.required_offset() && self.awake_us - last_ack_us <= ACK_TIMEOUT_US
+        acknowledged >= self.sampled_offset() && self.awake_us - last_ack_us <= ACK_TIMEOUT_US
     }
 
     /// Returns the end offset of the stream, excluding trailing commands that carry no data.

@@ -18,6 +18,9 @@ impl Server {
         let is_on_disk = !aof.is_enabled() || aof.loadable_offset().is_some_and(|synced| synced >= offset);
         let is_replicated = self.replication.is_on_all_in_sync_replicas(&self.clients, offset);
         if is_on_disk && is_replicated {
+            let progress = &mut self.replication.progress;
+            progress.checkpoint_offset = progress.checkpoint_offset.max(offset);
+            self.publish_up_to_date_offset(self.persistence.aof.durable_offset());
             return None;
         }
         let next = format!("{id}:{offset}");
