@@ -16,6 +16,7 @@
     │   ├── AuthenticationError, NoPermissionError
     │   ├── RedirectError           MovedError, AskError: handled by the client
     │   └── ClusterDownError, TryAgainError, LoadingError, MasterDownError: retried until the deadline
+    │       └── LockUnavailableError a ClusterDownError for locks only, shortly after a crash
     ├── WatchError                  a transaction was aborted because a watched key changed
     ├── TooManyRedirectsError
     ├── SlotNotCoveredError
@@ -175,6 +176,18 @@ class NoPermissionError(ResponseError):
 
 class ClusterDownError(ResponseError):
     """The cluster is not currently serving this slot. The command was not executed."""
+
+
+class LockUnavailableError(ClusterDownError):
+    """The lock's shard grants no lock for ten seconds, because it may have lost writes. It serves all other
+    commands, and the lock may well be free.
+    """
+
+    def __init__(self, name: str, delay_ms: int) -> None:
+        super().__init__(
+            f"CLUSTERDOWN lock {describe_key(name)} is not granted for another {delay_ms / 1_000:g} s, "
+            "because its shard may have lost writes; try again then, or see `pycluster history`"
+        )
 
 
 class TryAgainError(ResponseError):

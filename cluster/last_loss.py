@@ -10,8 +10,8 @@ class LastLoss:
     """When a shard last continued without some of its writes. 0 stands for never.
 
     Attributes:
-        unix_ms: The last time that it may have lost a granted lock. No lock is granted until its TTL has
-            passed since then.
+        unix_ms: The last time that it may have lost a granted lock. No lock is granted for the next
+            ten seconds.
         rollback_unix_ms: The last time that it may have lost writes that were fsynced and on every in-sync
             replica. The database may have newer rows than the write-behind entries from before that time.
     """

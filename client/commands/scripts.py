@@ -15,20 +15,6 @@ CACHED_SCRIPTS_MAX: Final = 1_000
 """The maximum number of script sources that a client caches."""
 AWAIT_REPLICA_LUA: Final = "if redis.await_replica then redis.await_replica() end"
 """Makes a script's reply wait for an in-sync replica on another host, if the server and its shard can."""
-LOCK_DELAY_MS_MIN: Final = 10_000
-"""The default TTL of a `Lock`. A lost holder may have had a longer TTL than the caller, or none."""
-LOCK_DELAY_LUA: Final = f"""
-local function lock_delay(ttl)
-    local lost = redis.last_loss and redis.last_loss()[1] or 0
-    if lost == 0 then return 0 end
-    local time = redis.call('TIME')
-    return lost + math.max(tonumber(ttl), {LOCK_DELAY_MS_MIN}) - time[1] * 1000 - math.floor(time[2] / 1000)
-end
-"""
-"""Defines ``lock_delay(ttl)``: the milliseconds for which a free lock must not be granted, if positive.
-
-A shard that may have lost writes treats each lock as acquired at that moment (Redlock's delayed restart).
-"""
 
 
 def _digest(script: Argument) -> str:

@@ -6,12 +6,21 @@ For automatic renewal and fencing tokens, use :class:`~pycluster.client.patterns
 
 import logging
 import time
+from collections.abc import Callable
 from typing import Any, Literal, Self
 
-from pycluster.client.errors import ClusterError, LockError, LockTimeoutError, maybe_executed
+from pycluster.client.errors import (
+    ClusterError,
+    LockError,
+    LockTimeoutError,
+    LockUnavailableError,
+    maybe_executed,
+)
 from pycluster.client.forks import fork_generation
 from pycluster.client.key_names import describe_key
+from pycluster.client.locks.durability import is_pending, poll_pauses_ms, poll_request
 from pycluster.client.locks.plain_locking import TOKEN_PREFIX, PlainLocking
+from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import Argument, encode
 from pycluster.client.routing.circuit_breaker import RetryBudget
 from pycluster.runtime import clock
@@ -34,15 +43,17 @@ class PlainLock(PlainLocking):
 
         Raises:
             LockError: ``token`` is set, and the lock cannot be protected from eviction.
+            LockUnavailableError: The wait ended while the lock's shard granted no lock.
         """
         own_token = encode(TOKEN_PREFIX + clock.new_token() if token is None else token)
         sleep_ms = round(1_000 * (self.sleep if sleep is None else sleep))
         wait_s = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         end_ms = None if wait_s is None else clock.monotonic_ms() + round(wait_s * 1_000)
-        while not self._try_acquire(own_token):
-            if not (self.blocking if blocking is None else blocking):
-                return False
-            if end_ms is not None and clock.monotonic_ms() + sleep_ms > end_ms:
+        while (outcome := self._try_acquire(own_token)) <= 0:
+            is_late = end_ms is not None and clock.monotonic_ms() + sleep_ms > end_ms
+            if is_late or not (self.blocking if blocking is None else blocking):
+                if outcome < 0:
+                    raise LockUnavailableError(self.name, -outcome)
                 return False
             time.sleep(sleep_ms / 1_000)
         self.local.token, self.local.generation = own_token, fork_generation()
@@ -64,11 +75,13 @@ class PlainLock(PlainLocking):
 
         Raises the same errors as :meth:`release`.
         """
-        return self._check_was_held(self._client.run(self._extend_request(additional_time, replace_ttl)))
+        token = self._require_token("extended")
+        return self._check_was_held(self._grant(self._extend_request, token, additional_time, replace_ttl))
 
     def reacquire(self) -> Literal[True]:
         """Reset the lock's TTL to its full ``timeout``. Raises the same errors as :meth:`release`."""
-        return self._check_was_held(self._client.run(self._extend_request(None, replace=True)))
+        token = self._require_token("extended")
+        return self._check_was_held(self._grant(self._extend_request, token, None, True))
 
     def locked(self) -> bool:
         """Return whether any caller holds the lock."""
@@ -97,9 +110,10 @@ class PlainLock(PlainLocking):
                 raise
             log.warning("%s", exc)
 
-    def _try_acquire(self, token: bytes) -> bool:
+    def _try_acquire(self, token: bytes) -> int:
+        """Return 1 if the lock is acquired, 0 if it is held, or else the negated delay in milliseconds."""
         try:
-            reply = self._client.run(self._acquire_request(token))
+            reply = self._grant(self._acquire_request, token)
         except GeneratorExit:
             raise
         except BaseException as error:
@@ -115,6 +129,19 @@ class PlainLock(PlainLocking):
                 )
             raise
         return self._check_protected(reply)
+
+    def _grant(self, build: Callable[..., Request[Any]], token: bytes, *args: Any) -> Any:
+        """Run ``build(token, *args)``. Wait until a long lock is durable, and repeat a lost request."""
+        pauses_ms = None
+        while is_pending(reply := self._client.run(build(token, *args))):
+            pauses_ms = pauses_ms or poll_pauses_ms(self.name, self._client.options.timeout_ms)
+            state: Any = b""
+            while isinstance(state, bytes):
+                state = self._client.run(poll_request(self.name, token, reply[1], state))
+                if state == 1:
+                    return reply[2]
+                time.sleep(next(pauses_ms) / 1_000)
+        return reply
 
     def _send_release(self, token: bytes, budget: RetryBudget | None) -> Any:
         return self._client.run(self._release_request(token), budget)

@@ -6,10 +6,12 @@ import re
 from types import SimpleNamespace
 from typing import Any, Final, Literal, Protocol
 
-from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, LOCK_DELAY_LUA, script_request
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, script_request
 from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import LockError, LockLostError
 from pycluster.client.forks import fork_generation
+from pycluster.client.locks.durability import GRANT_LUA, LOCK_DELAY_LUA
+from pycluster.client.options import ClientOptions
 from pycluster.client.protocol.command_table import Access
 from pycluster.client.protocol.request import Request
 from pycluster.client.protocol.resp import encode
@@ -53,33 +55,33 @@ local function protect(marker, ttl)
 end
 """
 # Unlike SET NX, this is safe to retry: if the lock holds the caller's token, the earlier attempt succeeded.
-_ACQUIRE_SCRIPT: Final = f"""{_PROTECT_LUA}{LOCK_DELAY_LUA}
+_ACQUIRE_SCRIPT: Final = f"""{_PROTECT_LUA}{LOCK_DELAY_LUA}{GRANT_LUA}
 local holder = redis.call('GET', KEYS[1])
 if holder and holder ~= ARGV[1] then return 0 end
-if not holder and lock_delay(ARGV[2]) > 0 then return 0 end
+local delay = holder and 0 or lock_delay()
+if delay > 0 then return -delay end
 {AWAIT_REPLICA_LUA}
-if holder then return 1 end
+if holder then return grant(KEYS[1], ARGV[2], 1) end
 local ttl = ARGV[2] == '0' and {{}} or {{'PX', ARGV[2]}}
 local refusal = protect(ARGV[3], ttl)
 if refusal then return refusal end
 redis.call('SET', KEYS[1], ARGV[1], unpack(ttl))
-return 1
+return grant(KEYS[1], ARGV[2], 1)
 """
-_EXTEND_SCRIPT: Final = f"""{_PROTECT_LUA}
+_EXTEND_SCRIPT: Final = f"""{_PROTECT_LUA}{GRANT_LUA}
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 local left = redis.call('PTTL', KEYS[1])
 if left < 0 then return 0 end
 {AWAIT_REPLICA_LUA}
 local ttl = tonumber(ARGV[2])
 if ARGV[3] == '0' then ttl = ttl + left end
-if ttl > 0 then
-  if #ARGV[4] <= 1 or redis.pcall('PEXPIRE', ARGV[4], ttl) ~= 1 then
-    local refusal = protect(ARGV[4], {{'PX', ttl}})
-    if refusal then return refusal end
-  end
-  redis.call('PEXPIRE', KEYS[1], ttl)
+if ttl <= 0 then return 1 end
+if #ARGV[4] <= 1 or redis.pcall('PEXPIRE', ARGV[4], ttl) ~= 1 then
+  local refusal = protect(ARGV[4], {{'PX', ttl}})
+  if refusal then return refusal end
 end
-return 1
+redis.call('PEXPIRE', KEYS[1], ttl)
+return grant(KEYS[1], ttl, 1)
 """
 _RELEASE_SCRIPT: Final = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
@@ -96,6 +98,10 @@ def marker_key(name: bytes) -> bytes | None:
 
 class RequestRunner(Protocol):
     """The part of a client that a lock uses."""
+
+    @property
+    def options(self) -> ClientOptions:
+        """The client's options."""
 
     def run(self, operation: Request[Any], hurry: RetryBudget | None = None) -> Any:
         """Execute a request and return its reply or an awaitable."""
@@ -155,10 +161,10 @@ class PlainLocking:
             return b""
         return marker_key(encode(self.name)) or _IMPOSSIBLE_MARKER
 
-    def _check_protected(self, reply: int | bytes | str) -> bool:
-        """Return whether a script has succeeded. Raises LockError if it could not protect the lock."""
+    def _check_protected(self, reply: int | bytes | str) -> int:
+        """Return a script's integer reply. Raises LockError if the script could not protect the lock."""
         if isinstance(reply, int):
-            return bool(reply)
+            return reply
         problem, marker = encode(reply).decode("utf-8", "replace"), self._marker_for(b"")
         remedy = f"allow the key {{NAME}}{MARKER_SUFFIX.decode()}, without the braces if NAME has a hash tag"
         if marker == _IMPOSSIBLE_MARKER:
@@ -172,8 +178,7 @@ class PlainLocking:
     def _release_request(self, token: bytes) -> Request[Any]:
         return script_request(_RELEASE_SCRIPT, [self.name], [token, self._marker_for(token)])
 
-    def _extend_request(self, by_s: float | None, replace: bool) -> Request[Any]:
-        token = self._require_token("extended")
+    def _extend_request(self, token: bytes, by_s: float | None, replace: bool) -> Request[Any]:
         if self.timeout is None:
             raise LockError(self.name, "cannot be extended because it has no timeout")
         by_ms = round(1_000 * (self.timeout if by_s is None else by_s))

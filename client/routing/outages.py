@@ -11,6 +11,7 @@ from pycluster.client.errors import (
     ConnectionLostError,
     DeadlineExceededError,
     LoadingError,
+    LockUnavailableError,
     MasterDownError,
     NodeError,
     NoNodeReachableError,
@@ -68,7 +69,8 @@ def assess_failure(error: BaseException, *, is_admission: bool = False) -> Verdi
         return Verdict(opens_breaker=False, falls_back=not is_admission)
     is_unavailable = isinstance(error, _UNAVAILABLE_ERRORS)
     if isinstance(error, ResponseError):
-        if error.code in _WRITE_REFUSAL_CODES or error.message.startswith(_INCOMPLETE_INDEX):
+        is_refusal = error.code in _WRITE_REFUSAL_CODES or isinstance(error, LockUnavailableError)
+        if is_refusal or error.message.startswith(_INCOMPLETE_INDEX):
             return Verdict(opens_breaker=False, falls_back=True)  # the node still serves other commands
         is_unavailable |= error.code == "BUSY"
     return Verdict(opens_breaker=is_unavailable, falls_back=is_unavailable)

@@ -13,9 +13,14 @@ import trio
 from pycluster.bus.requests.findings_handler import query_supervisor_findings
 from pycluster.cluster.messages.findings import Finding, Remedy, format_findings
 from pycluster.cluster.view import ClusterView, NodeRecord
+from pycluster.runtime import clock
 from pycluster.runtime.reporting.escaping import escape_line
 from pycluster.supervisor.configuration.cgroups import usable_cores_count
-from pycluster.supervisor.diagnostics.checks.cluster_checks import check_indexes, check_shards
+from pycluster.supervisor.diagnostics.checks.cluster_checks import (
+    check_indexes,
+    check_lock_delay,
+    check_shards,
+)
 from pycluster.supervisor.diagnostics.checks.context import CheckContext
 from pycluster.supervisor.diagnostics.checks.delay_checks import check_cpu_quota, check_delays
 from pycluster.supervisor.diagnostics.checks.duty_checks import check_backups, check_duties, check_followers
@@ -97,6 +102,7 @@ def check_cluster(host: HostState, cluster: CheckContext) -> Iterator[Finding]:
     yield from _check_this_host(host, cluster)
     yield from run_check(check_delays, cluster, host.peers)
     yield from run_check(check_shards, cluster)
+    yield from run_check(check_lock_delay, cluster, clock.unix_ms())
     yield from run_check(check_replication, cluster)
     yield from run_check(check_indexes, cluster)
     yield from run_check(check_settings_lag, host, cluster)

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from support.command_line import CommandLine
 
-from pycluster.client import Cluster
-from pycluster.client.commands.scripts import LOCK_DELAY_MS_MIN
+from pycluster.client import Cluster, LockUnavailableError
+from pycluster.client.locks.durability import LOCK_DELAY_MS
 from pycluster.client.patterns import Cache, Change, Lock, LockTimeoutError, WriteBehind
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
@@ -28,30 +28,29 @@ def is_granted(cluster: LocalCluster, name: str) -> list[bool]:
             return [is_plain_granted, False]
 
 
-def test_emptied_shard_grants_no_lock_until_its_ttl_has_passed() -> None:
+def test_emptied_shard_reports_an_outage_instead_of_granting_locks() -> None:
     with LocalCluster(nodes=1, replicas=0) as cluster, Cluster.from_url(cluster.url) as client:
         assert is_granted(cluster, "report") == [True, True]
         cluster.kill(0)
         cluster.wait_serving()
-        assert is_granted(cluster, "report") == [False, False]
-        with pytest.raises(LockTimeoutError, match="its shard may have lost writes"):
+        with pytest.raises(LockUnavailableError, match="its shard may have lost writes"):
             Lock(client, "report", ttl=TTL_S, wait=0).acquire()
-        # The lost holder may have had a longer TTL.
-        assert not client.lock("unlimited").acquire(blocking=False)
-        with pytest.raises(LockTimeoutError, match="its shard may have lost writes"):
-            Lock(client, "brief", ttl=0.001, wait=0).acquire()
+        with pytest.raises(LockUnavailableError):
+            client.lock("plain-report", timeout=TTL_S).acquire(blocking=False)
+        assert "no lock is granted for another" in CommandLine(cluster.directory).succeed("status")
         assert Cache(client).cached(ttl=TTL_S, key="page")(lambda: "loaded")() == "loaded"
 
 
 @pytest.mark.extended
-def test_brief_and_unlimited_locks_are_granted_after_the_minimum_delay() -> None:
+def test_long_and_unlimited_locks_are_granted_ten_seconds_after_a_loss() -> None:
     with LocalCluster(nodes=1, replicas=0) as cluster, Cluster.from_url(cluster.url) as client:
         killed_s = time.monotonic()
         cluster.kill(0)
         cluster.wait_serving()
-        assert Lock(client, "brief", ttl=0.2, wait=60).acquire().token
-        assert time.monotonic() - killed_s >= LOCK_DELAY_MS_MIN / 1_000
+        assert Lock(client, "free", ttl=TTL_S, wait=60).acquire().token
+        assert time.monotonic() - killed_s >= LOCK_DELAY_MS / 1_000
         assert client.lock("unlimited").acquire(blocking=False)
+        assert "no lock is granted" not in CommandLine(cluster.directory).succeed("status")
 
 
 @pytest.mark.extended

@@ -1,11 +1,13 @@
 """Locks, rate limiters and counters."""
 
 from abc import abstractmethod
+from contextlib import suppress
 from typing import ClassVar
 
 from pycluster.chaos.matrix.invariants import CounterBounds, ExclusiveGrants
-from pycluster.chaos.matrix.workloads.base import Circumstances, NoProgressError, Workload
-from pycluster.client.commands.scripts import LOCK_DELAY_LUA
+from pycluster.chaos.matrix.ports import SHARDED_PORTS
+from pycluster.chaos.matrix.workloads.base import Circumstances, Crash, NoProgressError, Workload
+from pycluster.client import LockUnavailableError
 from pycluster.client.patterns import Lock, LockTimeoutError, SlidingWindow, TokenBucket
 
 FOREVER_S = 86_400
@@ -26,7 +28,7 @@ class _Exclusive(Workload):
     def step(self) -> None:
         name = self.unique()
         self._grants.record(name, is_granted=self._request(name))
-        if name not in self._grants.granted and not self._may_refuse(name):
+        if name not in self._grants.granted:
             raise NoProgressError(f"a new {self.what} was refused")
         for first in self._grants.granted[:1]:
             self._grants.record(first, is_granted=self._request(first))
@@ -34,10 +36,6 @@ class _Exclusive(Workload):
     def verify(self, circumstances: Circumstances) -> None:
         for name in self._grants.granted:
             self._grants.record(name, is_granted=self._request(name))
-
-    def _may_refuse(self, number: str) -> bool:
-        """Return whether the cluster may refuse the new grant with this number."""
-        return False
 
     @abstractmethod
     def _request(self, number: str) -> bool:
@@ -52,9 +50,13 @@ class Locks(_Exclusive):
     def handle_restore(self) -> None:
         self._grants.granted.clear()  # a restore skips locks if any port has keys
 
-    def _may_refuse(self, number: str) -> bool:
-        script = f"{LOCK_DELAY_LUA} return lock_delay({FOREVER_S * 1_000})"
-        return bool(self._client.execute("EVAL", script, 1, f"{self.name}:{number}") > 0)
+    def handle_crash(self, crash: Crash) -> None:
+        if self.port in SHARDED_PORTS and self.deployment.profile.has_cache_budget:
+            self._grants.granted.clear()  # a cache has no AOF, and the crash may have hit all of its copies
+
+    def step(self) -> None:
+        with suppress(LockUnavailableError):  # the delay outlasts the recovery
+            super().step()
 
     def _request(self, number: str) -> bool:
         name = f"{self.name}:{number}"

@@ -1,7 +1,7 @@
 """The distributed lock algorithm. Acquiring, renewing and releasing each take one round trip.
 
-A grant waits for a replica on another host, so a primary that is cut off grants nothing. A shard that
-may have lost a lock grants none until the TTL has passed since the loss. A lease-based lock can still be lost
+A grant waits for a replica on another host, so a primary that is cut off grants nothing.
+:mod:`~pycluster.client.locks.durability` covers crashes. A lease-based lock can still be lost
 while its holder is suspended or disconnected. Each holder therefore gets a fencing token that is higher than
 all earlier tokens. The store of the protected data should reject lower tokens.
 
@@ -18,15 +18,22 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA, LOCK_DELAY_LUA
-from pycluster.client.errors import ClusterError, maybe_executed
+from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA
+from pycluster.client.errors import ClusterError, LockUnavailableError, maybe_executed
 from pycluster.client.key_names import describe_key
+from pycluster.client.locks.durability import (
+    GRANT_LUA,
+    LOCK_DELAY_LUA,
+    is_pending,
+    poll_pauses_ms,
+    poll_request,
+)
 from pycluster.client.patterns.errors import LockError, LockLostError, LockTimeoutError
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.keys import LOCK_OWNER_PREFIX, same_slot_key
 from pycluster.client.patterns.steps.outages import OutagePolicy, record_failure
 from pycluster.client.patterns.steps.scripts import Script
-from pycluster.client.patterns.steps.steps import Send, Steps, blocking_request, read_request
+from pycluster.client.patterns.steps.steps import Send, Sleep, Steps, blocking_request, read_request
 from pycluster.client.patterns.steps.waiters import Ticket, Waiters
 from pycluster.client.protocol.request import Request
 from pycluster.client.routing.outages import assess_failure
@@ -64,9 +71,10 @@ end
 _ACQUIRE_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
     + LOCK_DELAY_LUA
+    + GRANT_LUA
     + """
 if holder and holder ~= ARGV[1] then return {0, redis.call('PTTL', KEYS[aside and 2 or 1]), beside} end
-local delay = holder and 0 or lock_delay(ARGV[2])
+local delay = holder and 0 or lock_delay()
 if delay > 0 then return {-1, delay, beside} end
 if not holder and ARGV[4] == '1' and redis.call('EXISTS', KEYS[4]) == 0 then
     local turn = redis.call('PTTL', KEYS[5])
@@ -81,23 +89,24 @@ if not holder then
 end
 hold(ARGV[1], ARGV[2])
 redis.call('DEL', KEYS[5])
-return {1, string.format('%.0f', token), false}
+return grant(KEYS[2], ARGV[2], {1, string.format('%.0f', token), false})
 """,
     repeatable=True,
 )
 _RENEW_SCRIPT: Final = Script(
     _HOLDER_PRELUDE_LUA
+    + GRANT_LUA
     + """
 if holder ~= ARGV[1] then return 0 end
 redis.call('PEXPIRE', KEYS[2], ARGV[2])
 hold(ARGV[1], ARGV[2])
-return 1
+return grant(KEYS[2], ARGV[2], 1)
 """,
     repeatable=True,
 )
 _REMAINING_SCRIPT: Final = Script(
     LOCK_DELAY_LUA
-    + "return math.max(0, lock_delay(ARGV[1]), redis.call('PTTL', KEYS[1]), redis.call('PTTL', KEYS[2]))",
+    + "return math.max(0, lock_delay(), redis.call('PTTL', KEYS[1]), redis.call('PTTL', KEYS[2]))",
     read_only=True,
 )
 # Without the second key, the name holds either the token of a redis-py lock or a cached integer.
@@ -304,11 +313,7 @@ class LockSteps:
                     holder, max(1, pause_ms), is_overtaken, is_fail_fast
                 )
             elif attempt is _Attempt.DELAYED_BY_LOSS:
-                raise LockTimeoutError(
-                    self.name,
-                    f"is not granted for another {detail / 1_000:g} s: its shard may have lost writes, so "
-                    "another caller may hold it until its TTL has passed; see `pycluster history`",
-                )
+                raise LockUnavailableError(self.name, detail)
             elif not should_yield:
                 raise LockTimeoutError(
                     self.name, f"is still held by another caller after {wait_ms / 1_000:g} s"
@@ -334,8 +339,8 @@ class LockSteps:
         """Return the outcome, the lock's fencing token or else its TTL, and its other holder."""
         keys = [*self._keys, self._fence_key, self._wakeup_key, self._turn_key]
         try:
-            attempt, detail, holder = yield from _ACQUIRE_SCRIPT.call(
-                keys, owner, self.ttl_ms, int(self._ignores_memory_limits), int(should_yield)
+            attempt, detail, holder = yield from self._grant(
+                _ACQUIRE_SCRIPT, keys, owner, self.ttl_ms, int(self._ignores_memory_limits), int(should_yield)
             )
         except GeneratorExit:
             raise
@@ -354,9 +359,22 @@ class LockSteps:
             raise
         return _Attempt(attempt), int(detail), holder or None
 
+    def _grant(self, script: Script, keys: list[str], owner: str, *args: int) -> Steps[Any]:
+        """Run a script that writes the lock. Wait until a long lock is durable, and repeat a lost write."""
+        pauses_ms = None
+        while is_pending(reply := (yield Send(script.request(keys, owner, *args)))):
+            pauses_ms = pauses_ms or poll_pauses_ms(self.name, self._waiters.timeout_ms)
+            state: Any = b""
+            while isinstance(state, bytes):
+                state = yield Send(poll_request(keys[1], owner, reply[1], state))
+                if state == 1:
+                    return reply[2]
+                yield Sleep(next(pauses_ms))
+        return reply
+
     def remaining_ms(self) -> Steps[int]:
         """Return the remaining TTL of the lock, which may be a lock that the shard has lost."""
-        return int((yield from _REMAINING_SCRIPT.call(self._keys, self.ttl_ms)))
+        return int((yield from _REMAINING_SCRIPT.call(self._keys)))
 
     def is_held(self) -> Steps[bool]:
         """Return whether any caller holds the lock."""
@@ -392,7 +410,10 @@ class LockSteps:
         if not held.owner:
             return True
         sent_ms, ttl_ms = clock.monotonic_ms(), self.ttl_ms if ttl_ms is None else ttl_ms
-        steps = _RENEW_SCRIPT.call(self._keys, held.owner, ttl_ms)
+        held.until_ms = min(
+            held.until_ms, sent_ms + ttl_ms
+        )  # a request that fails may still shorten the lock
+        steps = self._grant(_RENEW_SCRIPT, self._keys, held.owner, ttl_ms)
         is_held = yield from steps if self._outage is None else self._outage.run_fail_fast(self.name, steps)
         if is_held:  # however late the reply is read, the lock has had no other holder
             held.until_ms = sent_ms + ttl_ms

@@ -98,7 +98,7 @@ class Waiters:
     ) -> None:
         self._event, self._scope, self._monotonic_ms = event, scope, monotonic_ms
         options = options or ClientOptions()
-        self._timeout_ms, self._retries_max = options.timeout_ms, options.retries_max
+        self.timeout_ms, self._retries_max = options.timeout_ms, options.retries_max
         self._head_timeout_ms = options.timeout_ms + HEAD_TIMEOUT_MS
         self._queues: dict[tuple[Hashable, Hashable], list[Ticket]] = {}
         self._blocked: weakref.WeakSet[Ticket] = weakref.WeakSet()
@@ -150,7 +150,7 @@ class Waiters:
         """
         assert ticket.outage is not None
         error, started_ms = ticket.outage
-        remaining_ms = ticket.joined_ms + self._timeout_ms - self._monotonic_ms()
+        remaining_ms = ticket.joined_ms + self.timeout_ms - self._monotonic_ms()
         if ticket.joined_ms <= started_ms or remaining_ms <= 0:
             raise copy.copy(error)
         try:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.commands.scripts import AWAIT_REPLICA_LUA
-from pycluster.client.errors import ClusterError, PatternError, UsageError
+from pycluster.client.errors import ClusterError, LockUnavailableError, PatternError, UsageError
 from pycluster.client.forks import fork_generation
 from pycluster.client.patterns.cache.unwritten import EntryId, format_entry_id, settle, withdraw
 from pycluster.client.patterns.errors import JournalFullError, LockTimeoutError, WriteBehindError
@@ -202,7 +202,7 @@ class Journal:
                         yield from self._writer_lock.release(held)
                 if self.closing:
                     return
-            except LockTimeoutError:
+            except LockTimeoutError, LockUnavailableError:
                 if self.closing and (yield from self._can_exit()):
                     return
             except ClusterError as exc:

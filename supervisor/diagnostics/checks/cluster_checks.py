@@ -1,10 +1,12 @@
 """Finds inconsistencies between the hosts, nodes and slots of a running cluster. No I/O."""
 
+import math
 import shlex
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 
+from pycluster.client.locks.durability import LOCK_DELAY_MS
 from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
@@ -50,6 +52,21 @@ def check_shards(cluster: CheckContext) -> Iterator[Finding]:
             )
             remedy = cluster.auto_placement_remedy if cluster.has_auto_placement else remedy
             yield Finding("one-host", name, problem, remedy)
+
+
+def check_lock_delay(cluster: CheckContext, now_unix_ms: int) -> Iterator[Finding]:
+    """Report the shards that grant no lock, because they may just have lost writes."""
+    primaries = [node for node in cluster.view.nodes if now_unix_ms < node.last_loss.unix_ms + LOCK_DELAY_MS]
+    if primaries:
+        left_ms = max(node.last_loss.unix_ms for node in primaries) + LOCK_DELAY_MS - now_unix_ms
+        yield Finding(
+            "lock-delay",
+            join_truncated([cluster.node_name(node) for node in primaries]),
+            f"no lock is granted for another {math.ceil(left_ms / 1_000)} s, because writes may be lost",
+            Remedy("wait until the lost locks have expired"),
+            cluster.impact(*(node.node_id for node in primaries), operations="the locks"),
+            is_note=True,
+        )
 
 
 def check_replies(cluster: CheckContext) -> Iterator[Finding]:

@@ -99,7 +99,7 @@ def test_holder_that_acquires_again_yields_to_the_woken_waiter(
     with Cluster(*scripted) as one, Cluster(*scripted) as two:
         greedy = Lock(one, "turn", ttl=600, wait=60)
         held = greedy.acquire()
-        slow = Lock(two, "turn", ttl=600, wait=60)._steps.acquire()
+        slow = Lock(two, "turn", ttl=10, wait=60)._steps.acquire()
 
         def advance(steps: Any, step: Any) -> Any:
             assert isinstance(step, Send)
