@@ -4,6 +4,9 @@ import attrs
 
 from pycluster.cluster.wire import LATER
 
+LOCK_DELAY_MS = 10_000
+"""How long clients refuse locks after a loss. Also defined in `client/locks/durability.py`."""
+
 
 @attrs.frozen(kw_only=True)
 class LastLoss:

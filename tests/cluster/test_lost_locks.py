@@ -10,8 +10,8 @@ import pytest
 from support.command_line import CommandLine
 
 from pycluster.client import Cluster, LockUnavailableError
-from pycluster.client.locks.durability import LOCK_DELAY_MS
 from pycluster.client.patterns import Cache, Change, Lock, LockTimeoutError, WriteBehind
+from pycluster.cluster.last_loss import LOCK_DELAY_MS
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 TTL_S = 3_600

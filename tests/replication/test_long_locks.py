@@ -14,9 +14,9 @@ from replication.servers import StartPeer
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client import AsyncCluster, Cluster, LockTimeoutError, LockUnavailableError, NoAckError
-from pycluster.client.locks.durability import LOCK_DELAY_MS
 from pycluster.client.patterns import AsyncLock, Cache, Change, Lock, WriteBehind
 from pycluster.client.patterns.django.lock import CacheLock
+from pycluster.cluster.last_loss import LOCK_DELAY_MS
 from pycluster.runtime import clock
 from pycluster.shared_state.heartbeat_page import HeartbeatPage
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import starmap
 
-from pycluster.client.locks.durability import LOCK_DELAY_MS
+from pycluster.cluster.last_loss import LOCK_DELAY_MS
 from pycluster.cluster.map.slot_changes import CloseSlots
 from pycluster.cluster.messages.findings import Finding, Remedy
 from pycluster.cluster.slots import SlotRange, compress_to_ranges, to_bitset
