@@ -36,6 +36,7 @@ PORTS, EXCHANGES, CPU, FLOOR = "ports", "exchanges", "cpu-per-operation", "floor
 FLOOR_ROWS = {"get-100-p1": "without a pipeline", "get-100-p16": "with a pipeline of 16"}
 PORTS_ROWS = {
     "ports-redis-py: time": "Time of a redis-py GET",
+    "ports-lpush: time": "Time of a redis-py LPUSH",
     "ports-get-one: cpu per op": "CPU per GET, one client",
     "ports-get-50: cpu per op": "CPU per GET, 50 clients",
     "ports-connect: cpu per op": "CPU to connect, GET and close",

@@ -53,6 +53,14 @@ PORTS_BENCHMARKS: tuple[Benchmark, ...] = (
         client="redis-py",
     ),
     PortsLoad(
+        name="ports-lpush",
+        title="LPUSH 100 B with redis-py, one client",
+        figures=per_port(_microseconds("time"), (1.5, None), 1.0),
+        client="redis-py",
+        reads=0,
+        writes=1,
+    ),
+    PortsLoad(
         name="ports-get-one",
         title="GET 100 B, pipeline 1, one client",
         figures=(*per_port(cpu_per_op(), (1.7, 2.0), 1.5), *per_port(throughput())),

@@ -47,7 +47,7 @@ class PortsLoad(Benchmark):
 
     Attributes:
         client: The load generator, or a Python client that reads one key: redis-py, or a raw socket that
-            reconnects for each GET.
+            reconnects for each GET. With `writes`, redis-py pushes to a list instead.
         rate: Operations per second of an open loop. None selects a closed loop.
         pipelines: If given, one client sends these in turn instead, and all of them are one operation.
         lead_in_s: Unmeasured load before each lap, during which the proxy moves busy clients to shared links.

@@ -196,6 +196,12 @@ def _connect(
         import redis
 
         client = stack.enter_context(redis.Redis("127.0.0.1", port))
+        if benchmark.writes:
+            # The hash tag selects the primary of `KEY`.
+            queue = f"{{{KEY}}}:queue"
+            stack.callback(client.delete, queue)
+            push = partial(client.lpush, queue, bytes(benchmark.value_size))
+            return partial(_repeat, push, deployment, benchmark.lap_s)
         return partial(_repeat, partial(_check_get, partial(client.get, KEY)), deployment, benchmark.lap_s)
     if benchmark.client == "reconnecting":
         return partial(
@@ -219,7 +225,7 @@ def _connect(
     )
 
 
-def _repeat(operation: Callable[[], None], deployment: Deployment, duration_s: float) -> Measurements:
+def _repeat(operation: Callable[[], object], deployment: Deployment, duration_s: float) -> Measurements:
     """Call ``operation`` for ``duration_s``. Return its rate, and its mean times in microseconds."""
     before_ns = deployment.cpu_ns()
     start, calls, elapsed_s = time.monotonic(), 0, 0.0
