@@ -81,7 +81,7 @@ def test_snapshot_of_a_users_save_is_set_aside(up: Up, command_line: CommandLine
 def test_cache_survives_shutdown_save(up: Up, command_line: CommandLine) -> None:
     port = up(*CACHE, nodes=1)
     connect(port).set("key", "value")
-    redis.Redis(port=port, retry=None).shutdown(save=True)
+    command_line.run("cli", "--port", str(port), "SHUTDOWN", "SAVE")
     wait_until(lambda: "dump.rdb.set-aside-1" in snapshots(command_line), "the node's restart")
     command_line.succeed("up", "--detach")
     assert run(command_line, "GET", "key") == "value"

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import redis
 from support.server_program import COMMAND, EXIT_TIMEOUT_S, running_server
+from support.waiting import wait_until
 
 
 @contextmanager
@@ -106,3 +107,25 @@ def test_config_rewrite_preserves_whether_there_is_an_aof(
     assert ("appendonly" in config.read_text()) == (name != "hz")
     with server(tmp_path, str(config)) as client:
         assert (client.config_get("appendonly")["appendonly"], client.get("key")) == (appendonly, "value")
+
+
+@pytest.mark.extended
+def test_files_of_a_rewrite_that_did_not_reach_the_manifest_are_deleted(tmp_path: Path) -> None:
+    folder, links = tmp_path / "appendonlydir", tmp_path / "links"
+    links.mkdir()
+    with server(tmp_path) as client:
+        client.mset({f"key:{number}": number for number in range(100)})
+        for file in folder.iterdir():
+            (links / file.name).hardlink_to(file)
+        client.config_set("rdb-key-save-delay", 1_000_000)
+        client.bgrewriteaof()
+        wait_until(lambda: any(folder.glob("temp-*.incr")), "the rewrite's log")
+        client.set("during", "the rewrite")
+        client.config_set("rdb-key-save-delay", 0)
+        wait_until(lambda: not client.info()["aof_rewrite_in_progress"], "the end of the rewrite")
+    # The old manifest and log, next to the new base and log, are the state just before the manifest's rename.
+    for file in links.iterdir():
+        file.replace(folder / file.name)
+    with server(tmp_path) as client:
+        assert (client.dbsize(), client.get("during")) == (101, "the rewrite")
+    assert not [*folder.glob("*.base.*"), *tmp_path.glob("*.set-aside-*")]
