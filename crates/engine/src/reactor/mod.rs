@@ -200,7 +200,8 @@ impl Reactor {
             let batch_start_us = core.server.now.monotonic_us;
             let start_us = *first_batch_us.get_or_insert(batch_start_us);
             core.server.monitoring.stats.batches += 1;
-            core.server.monitoring.stats.batch_times.begin(core.server.monitoring.stats.commands_processed);
+            let stats = &mut core.server.monitoring.stats;
+            stats.batch_times.begin(stats.commands_processed, batch_start_us);
             let now_us = core.server.now.monotonic_us;
             if core.server.waiting.pauses.client.is_some_and(|pause| pause.until_us <= now_us) {
                 core.server.waiting.pauses.end_client_pause(&mut core.server.clients, &mut core.keyspace);

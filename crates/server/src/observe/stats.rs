@@ -127,6 +127,8 @@ pub struct BatchTimes {
     pub(crate) commands_max: u64,
     /// The number of processed commands at the start of the current batch.
     commands_before: u64,
+    /// When the current batch started, on the monotonic clock.
+    pub(crate) started_us: u64,
     /// Time spent in periodic housekeeping.
     pub ticks_us: u64,
 }
@@ -134,8 +136,8 @@ pub struct BatchTimes {
 impl BatchTimes {
     /// Starts a batch. `commands` is the number of commands processed so far.
     #[inline]
-    pub fn begin(&mut self, commands: u64) {
-        self.commands_before = commands;
+    pub fn begin(&mut self, commands: u64, now_us: u64) {
+        (self.commands_before, self.started_us) = (commands, now_us);
     }
 
     /// Ends a batch that took `us` microseconds.

@@ -180,7 +180,8 @@ impl Server {
             return false;
         };
         let start_us = monotonic_us();
-        let slice_us = export.pacer.slice_us(start_us, self.config.snapshot_cpu_share, has_traffic);
+        let traffic = has_traffic.then_some(self.monitoring.stats.batch_times.started_us);
+        let slice_us = export.pacer.slice_us(start_us, self.config.snapshot_cpu_share, traffic);
         let (mut now_us, mut more) = (start_us, true);
         while more && now_us < start_us + slice_us {
             let (Some(export), Some(tap)) = (self.ownership.export.as_deref_mut(), self.stream.tap_mut())

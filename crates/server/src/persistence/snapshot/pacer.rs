@@ -9,9 +9,9 @@ const RECENT_TRAFFIC_WINDOW_US: u64 = 1_000;
 /// The longest slice under client traffic, and the shortest slice that is worth running.
 const BUSY_SLICE_US: u64 = 300;
 const BUSY_SLICE_US_MIN: u64 = 20;
-/// After a gap of this length, such as a slow command, one slice gets the whole share of the gap. Short slices
+/// After a batch of this length, such as a slow command, one slice gets the whole share of that time. Short slices
 /// would starve the snapshot.
-const LONG_GAP_US: u64 = 10_000;
+const LONG_BATCH_US: u64 = 10_000;
 /// The maximum credit and the maximum debt. The unit is a hundredth of a microsecond, so that percentages of
 /// short intervals are not rounded away.
 const CREDIT_MAX: i64 = 60_000;
@@ -34,20 +34,21 @@ impl Pacer {
         (self.updated_us, self.credit) = (now_us, 0);
     }
 
-    /// Returns how many microseconds the snapshot may run now. If `traffic` is true, clients were just served
-    /// and the snapshot is limited to `share` percent of the time. Otherwise the snapshot needs no credit.
-    pub(crate) fn slice_us(&mut self, now_us: u64, share: i64, traffic: bool) -> u64 {
+    /// Returns how many microseconds the snapshot may run now. If clients were just served, `traffic` is the start of
+    /// that batch, and the snapshot is limited to `share` percent of the time. Otherwise it needs no credit.
+    pub(crate) fn slice_us(&mut self, now_us: u64, share: i64, traffic: Option<u64>) -> u64 {
         let elapsed_us = now_us.saturating_sub(self.updated_us);
         self.updated_us = now_us;
-        let earned = (elapsed_us.min(1_000_000) as i64) * share.clamp(1, 100);
-        self.credit = (self.credit + earned).min(CREDIT_MAX);
-        if !traffic {
+        let earned = |us: u64| (us.min(1_000_000) as i64) * share.clamp(1, 100);
+        self.credit = (self.credit + earned(elapsed_us)).min(CREDIT_MAX);
+        let Some(batch_start_us) = traffic else {
             let had_recent_traffic = now_us.saturating_sub(self.served_us) < RECENT_TRAFFIC_WINDOW_US;
             return if had_recent_traffic { RECENT_TRAFFIC_SLICE_US } else { IDLE_SLICE_US };
-        }
+        };
         self.served_us = now_us;
-        if elapsed_us >= LONG_GAP_US {
-            return earned.unsigned_abs() / 100;
+        let batch_us = now_us.saturating_sub(batch_start_us).min(elapsed_us);
+        if batch_us >= LONG_BATCH_US {
+            return earned(batch_us).unsigned_abs() / 100;
         }
         let credit_us = u64::try_from(self.credit / 100).unwrap_or_default();
         if credit_us < BUSY_SLICE_US_MIN { 0 } else { credit_us.min(BUSY_SLICE_US) }
@@ -76,7 +77,7 @@ mod tests {
                     continue;
                 }
                 now_us += if traffic { served_us } else { 1 };
-                let slice_us = pacer.slice_us(now_us, share, traffic);
+                let slice_us = pacer.slice_us(now_us, share, traffic.then(|| now_us - served_us));
                 pacer.charge(slice_us);
                 granted_us += slice_us;
                 now_us += slice_us;
@@ -100,6 +101,11 @@ mod tests {
     #[test]
     fn slow_commands_do_not_starve_the_snapshot() {
         assert!((150_000..300_000).contains(&simulate_second(25_000, true, 25)));
+    }
+
+    #[test]
+    fn request_after_a_wait_for_the_disk_is_followed_by_a_short_slice() {
+        assert_eq!(Pacer::default().slice_us(1_000_000, 25, Some(999_990)), BUSY_SLICE_US);
     }
 
     #[test]

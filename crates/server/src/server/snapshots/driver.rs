@@ -69,7 +69,8 @@ impl Core {
         }
         let start_us = monotonic_us();
         let share = self.server.config.snapshot_cpu_share;
-        let slice_us = self.server.persistence.snapshots.pacer.slice_us(start_us, share, has_traffic);
+        let traffic = has_traffic.then_some(self.server.monitoring.stats.batch_times.started_us);
+        let slice_us = self.server.persistence.snapshots.pacer.slice_us(start_us, share, traffic);
         let mut now_us = start_us;
         let mut full = false;
         while now_us < start_us + slice_us {
