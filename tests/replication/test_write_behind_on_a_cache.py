@@ -17,22 +17,23 @@ def node() -> Iterator[PlainEngine]:
         yield served
 
 
-def set_persistence_default(node: PlainEngine, value: str) -> None:
+def set_persistence_default(node: PlainEngine, value: str, save: str) -> None:
     with node.client() as client:
-        client.config_set("persistence-default", value, "save", "")
+        client.config_set("persistence-default", value, "save", save)
 
 
-def test_cache_refuses_new_changes_and_drains_its_journal(node: PlainEngine) -> None:
+@pytest.mark.parametrize("save", ["", "900 1"])
+def test_cache_refuses_new_changes_and_drains_its_journal(node: PlainEngine, save: str) -> None:
     written: list[Change] = []
     with Cluster(HOST, node.port, username="shop", password="secret") as cluster:
         cache = Cache(cluster)
         rows = WriteBehind(cache, "rows", written.extend, ttl=60, interval=0)
         rows.set("earlier", 1)
-        set_persistence_default(node, "cache")
+        set_persistence_default(node, "cache", save)
         with rows, pytest.raises(UsageError, match=r"a Redis port.*--appendonly yes"):
             rows.set("later", 2)
         assert ([change.key for change in written], cache.get("later")) == (["earlier"], None)
-        set_persistence_default(node, "store")
+        set_persistence_default(node, "store", save)
         with rows:
             rows.set("later", 3)
         assert [change.value for change in written] == [1, 3]

@@ -48,7 +48,7 @@ CHECKPOINT_TIMEOUT_MS: Final = 30_000
 # Without a token, a repeated entry is better than a lost one.
 _APPEND_SCRIPT: Final = Script(
     f"""{APPEND_LUA}
-if redis.saves_only_at_stop and redis.saves_only_at_stop() then return {{}} end
+if redis.is_default_cache and redis.is_default_cache() then return {{}} end
 local id = append({{'k', ARGV[1], 'v', ARGV[2]}})
 {AWAIT_REPLICA_LUA}
 return {{id, redis.call('XLEN', KEYS[1])}}

@@ -28,7 +28,7 @@ pub enum YieldReason {
     /// The script's reply must wait like that of a deletion. The reply is null.
     AwaitDeletion,
     /// The script checks whether the node is a cache with the default persistence. The reply is 1 or null.
-    SavesOnlyAtStop,
+    IsDefaultCache,
     /// The script has used up its time slice.
     SliceExpired,
     /// The script has finished.

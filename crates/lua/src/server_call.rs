@@ -51,9 +51,9 @@ pub(crate) fn await_deletion(stack: &mut Stack<'_>) -> NativeResult {
     yield_without_args(stack, YieldReason::AwaitDeletion)
 }
 
-/// `server.saves_only_at_stop()`: returns a true value in a cache with the default persistence.
-pub(crate) fn saves_only_at_stop(stack: &mut Stack<'_>) -> NativeResult {
-    yield_without_args(stack, YieldReason::SavesOnlyAtStop)
+/// `server.is_default_cache()`: returns a true value in a cache with the default persistence.
+pub(crate) fn is_default_cache(stack: &mut Stack<'_>) -> NativeResult {
+    yield_without_args(stack, YieldReason::IsDefaultCache)
 }
 
 fn yield_without_args(stack: &mut Stack<'_>, step: YieldReason) -> NativeResult {

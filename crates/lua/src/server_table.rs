@@ -8,7 +8,7 @@ use pycluster_system::version::{REDIS_VERSION, SERVER_NAME, VALKEY_VERSION, Vers
 use super::error::push_error_table;
 use super::function::{NativeFunction, NativeResult};
 use super::server_call::{
-    acl_check_cmd, await_deletion, call, checkpoint, last_loss, pcall, saves_only_at_stop,
+    acl_check_cmd, await_deletion, call, checkpoint, is_default_cache, last_loss, pcall,
 };
 use super::stack::{GLOBALS_INDEX, LuaType, Stack};
 
@@ -27,7 +27,7 @@ const FUNCTIONS: &[(&str, NativeFunction)] = &[
     ("checkpoint", checkpoint),
     ("last_loss", last_loss),
     ("await_deletion", await_deletion),
-    ("saves_only_at_stop", saves_only_at_stop),
+    ("is_default_cache", is_default_cache),
 ];
 
 /// The API available only to EVAL scripts.

@@ -174,7 +174,7 @@ fn run_time_slice(call: &mut Call<'_>, mut running: RunningScript) -> CommandRes
             YieldReason::Checkpoint => script_calls::poll_checkpoint(call, &mut running),
             YieldReason::LastLoss => script_calls::report_last_loss(call, &mut running),
             YieldReason::AwaitDeletion => script_calls::await_deletion(call, &mut running),
-            YieldReason::SavesOnlyAtStop => script_calls::report_saves_only_at_stop(call, &mut running),
+            YieldReason::IsDefaultCache => script_calls::report_is_default_cache(call, &mut running),
             YieldReason::SliceExpired => {}
         }
         if running.control_request != ControlRequestState::None {

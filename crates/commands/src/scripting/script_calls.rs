@@ -120,10 +120,10 @@ pub(crate) fn await_deletion(call: &mut Call<'_>, running: &mut RunningScript) {
     running.machine.request_and_reply_buffers().1.null();
 }
 
-/// Handles `server.saves_only_at_stop()`.
-pub(crate) fn report_saves_only_at_stop(call: &Call<'_>, running: &mut RunningScript) {
-    let (config, (_, mut reply)) = (&call.server.config, running.machine.request_and_reply_buffers());
-    if config.persistence_default == PersistenceDefault::Cache && config.save.is_empty() {
+/// Handles `server.is_default_cache()`.
+pub(crate) fn report_is_default_cache(call: &Call<'_>, running: &mut RunningScript) {
+    let (_, mut reply) = running.machine.request_and_reply_buffers();
+    if call.server.config.persistence_default == PersistenceDefault::Cache {
         reply.integer(1);
     } else {
         reply.null();
