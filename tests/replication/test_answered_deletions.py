@@ -73,6 +73,7 @@ def reply_at_demotion(node: PlainEngine, request: bytes) -> bytes:
     [
         *("DEL k", "UNLINK k", "GETDEL k", "DELEX k", "PEXPIRE k 0", "EXPIREAT k 1", "FLUSHDB", "FLUSHALL"),
         *("DEL missing", "GETDEL missing", "PEXPIRE missing 0 XX", "MULTI\r\nDEL k\r\nGET k\r\nEXEC"),
+        *("GETEX k PXAT 1", "SET k w PXAT 1"),
         "EVAL \"redis.await_deletion() return redis.call('del', 'k')\" 1 k",
     ],
 )

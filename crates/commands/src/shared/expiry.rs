@@ -129,8 +129,9 @@ impl ExpiryOption {
     }
 }
 
-/// Removes a key whose newly set deadline is already in the past.
+/// Removes a key whose newly set deadline is already in the past. The reply waits like that of DEL.
 pub(crate) fn remove_as_expired(call: &mut Call<'_>, key: &HashedKey<'_>) {
+    call.server.await_deletion(call.session);
     if call.keys.remove(key) {
         call.keys.keyspace.stats.expired += 1;
         call.record_change(EventClass::EXPIRED, "expired", key);
