@@ -96,6 +96,14 @@ def test_redis_port_restarts_its_primary_if_the_replica_lacks_an_answered_job(
     assert broker.llen("jobs") == count
 
 
+def test_cache_keeps_its_default_if_a_client_sets_the_reported_values(up: Callable[..., int]) -> None:
+    port = up("--cache", "128mb", "--cache-port", str(cache_port := free_port()), nodes=1)
+    for each in (port, cache_port):
+        redis.Redis(port=each).config_set("appendonly", "no")
+        redis.Redis(port=each).config_set("appendonly", "no", "save", "")
+        assert _persistence(port) == CACHE
+
+
 def test_shard_gains_an_aof_as_a_store_and_keeps_it_until_it_is_turned_off(
     up: Callable[..., int], command_line: CommandLine
 ) -> None:

@@ -64,7 +64,20 @@ fn get(call: &mut Call<'_>) -> CommandResult {
 fn set(call: &mut Call<'_>) -> CommandResult {
     let last = call.args.len() - 1;
     let pairs = (2..last).step_by(2).map(|index| (call.args.get(index), call.args.get(index + 1)));
-    let pairs: Vec<_> = pairs.collect();
+    let has_cache_default = call.server.config.persistence_default == PersistenceDefault::Cache
+        && !call.session.flags.contains(SessionFlags::INTERNAL);
+    let mut pairs: Vec<_> = pairs.collect();
+    let may_become_store = has_cache_default
+        && pairs
+            .iter()
+            .filter_map(|(name, _)| find_setting(name))
+            .any(|row| KIND_SETTINGS.contains(&row.name));
+    if has_cache_default && !may_become_store {
+        // Repeating the value that a cache reports must not end its default, and thereby add periodic snapshots.
+        pairs.retain(|(name, value)| {
+            !(name.eq_ignore_ascii_case(b"appendonly") && value.eq_ignore_ascii_case(b"no"))
+        });
+    }
     let sets_compression =
         pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(COMPRESSION_SETTING.as_bytes()));
     let is_forced = last.is_multiple_of(2);
@@ -85,13 +98,9 @@ fn set(call: &mut Call<'_>) -> CommandResult {
     let is_for_shard = sets_compression
         && call.server.ownership.is_member
         && !call.session.flags.contains(SessionFlags::INTERNAL);
-    let may_become_store = call.server.config.persistence_default == PersistenceDefault::Cache
-        && !call.session.flags.contains(SessionFlags::INTERNAL)
-        && pairs
-            .iter()
-            .filter_map(|(name, _)| find_setting(name))
-            .any(|row| KIND_SETTINGS.contains(&row.name));
-    if is_for_shard {
+    if pairs.is_empty() {
+        call.reply.ok();
+    } else if is_for_shard {
         set_at_port(call, &pairs, is_forced)?;
     } else if change_for_client(call, pairs)? {
         if may_become_store {
