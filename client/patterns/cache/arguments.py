@@ -22,6 +22,8 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
+from pycluster.client.patterns.values.forms import Form
+from pycluster.client.patterns.values.library_types import FORMS, form_name, frame_form
 
 type Encoding = tuple[str, str]
 """The text and the marks."""
@@ -129,6 +131,8 @@ def _encoder(kind: Any) -> _Encoder:
     name, bases = qualified_name(kind), _base_names(kind)
     if issubclass(kind, enum.Enum):
         return functools.partial(_encode_enum, name)
+    if not bases.isdisjoint({"pandas.Timestamp", "pandas.Timedelta"}):
+        return functools.partial(_encode_pandas_time, name)
     if issubclass(kind, REPR_TYPES):
         return functools.partial(_encode_repr, "" if kind in (*REPR_TYPES, datetime.datetime) else name)
     for base, encode in _BUILTIN_ENCODERS.items():
@@ -147,6 +151,10 @@ def _encoder(kind: Any) -> _Encoder:
         return lambda array: _hashed(name, _encode_numpy(array))
     if name == "array.array":
         return lambda array: _hashed(name, (array.typecode + hashlib.blake2b(array).hexdigest(), ""))
+    if form := frame_form(kind):
+        return functools.partial(_encode_content, name, form)
+    if issubclass(kind, datetime.tzinfo) and (zone := form_name(kind)):
+        return functools.partial(_encode_content, name, FORMS[zone])
     raise NoEncodingError(f"a value of type {kind.__name__}")
 
 
@@ -181,6 +189,24 @@ def _encode_numpy(array: Any) -> Encoding:
         raise NoEncodingError(f"an array of dtype {array.dtype}")
     text = f"{array.dtype.descr}{array.shape}{hashlib.blake2b(array.tobytes()).hexdigest()}"
     return text, "fortran" if array.flags.fnc else ""
+
+
+def _encode_pandas_time(name: str, value: Any) -> Encoding:
+    """Mark what the ``repr`` of a ``Timestamp`` or a ``Timedelta`` omits."""
+    marks = f"{name}[{value.unit}]"
+    if isinstance(value, datetime.datetime):
+        marks += f"{value.fold}{qualified_name(type(value.tzinfo))}({value.tzname()})"
+    return _encode_repr(marks, value)
+
+
+def _encode_content(name: str, form: Form, value: Any) -> Encoding:
+    try:
+        parts = form.content_of(value)
+    except ValueError as exc:
+        raise NoEncodingError(f"a {type(value).__name__} that {exc}") from exc
+    text, marks = _encode_list([None if type(one) is bytes else one for one in parts])
+    digests = {at: hashlib.blake2b(one).hexdigest() for at, one in enumerate(parts) if type(one) is bytes}
+    return _hashed(name, (f"{text}{digests}", shorten(marks)))
 
 
 # Collections.

@@ -7,6 +7,7 @@ from pycluster.client.patterns.errors import OutdatedResultError
 from pycluster.client.patterns.values.classes import AnnotatedClasses, class_tag
 from pycluster.client.patterns.values.derived_classes import derived_classes
 from pycluster.client.patterns.values.layouts import refusal_reason
+from pycluster.client.patterns.values.library_types import frame_form
 
 _NOT_ADMITTED: Final = "no annotation names; annotate the function, such as `-> list[User]`, or the attribute"
 _LAMBDA_REMEDY: Final = " (replace a lambda with `functools.partial` or a named function)"
@@ -16,7 +17,8 @@ class ClassTable:
     """The classes that a function's results may contain.
 
     These are the classes of its annotation, their subclasses, the classes in the fields of a subclass,
-    and the classes that the initializing code of all these refers to.
+    and the classes that the initializing code of all these refers to. A subclass of a frame does not count,
+    because its fields would admit the internals of its library.
 
     Attributes:
         tags: The tag of each class that a result has contained so far.
@@ -72,7 +74,7 @@ class ClassTable:
         seen, named = set[type](), set(self._annotated)
         while named:
             yield named
-            subclasses, pending = set[type](), list(named)
+            subclasses, pending = set[type](), [one for one in named if not frame_form(one)]
             while pending:
                 found = set[type](type.__subclasses__(pending.pop())) - subclasses - named - seen
                 subclasses |= found

@@ -1,9 +1,12 @@
 """Compares two decoded values by their content."""
 
+import contextlib
 import sys
 import types
 from collections.abc import Collection, Iterator
 from typing import Any, Final
+
+from pycluster.client.patterns.values.library_types import frame_form
 
 UNPAIRED_MEMBERS_MAX: Final = 100
 """Pairing the members of a set that are hashed by identity takes quadratic time."""
@@ -86,6 +89,9 @@ def _orm_rows(first: Any, second: Any) -> list[tuple[Any, Any]] | None:
 
 def _state(value: object) -> list[Any] | None:
     """Return what pickle would store for an object, or None if the object does not support pickle."""
+    if form := frame_form(type(value)):  # its pickle also depends on its layout in memory
+        with contextlib.suppress(ValueError):  # only pickle can store this value
+            return form.content_of(value)
     try:
         reduced = value.__reduce_ex__(4)
     except TypeError:

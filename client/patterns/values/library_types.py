@@ -16,12 +16,20 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter, methodcaller
 from typing import Any, Final
 
-import attrs
-
 from pycluster.client.forks import defer_forks
+from pycluster.client.patterns.values.forms import (
+    Build,
+    Form,
+    as_list,
+    checked_list,
+    first_part,
+    import_library,
+)
+from pycluster.client.patterns.values.pandas_forms import OFFSET, OFFSETS_MODULE, PANDAS_FORMS
+from pycluster.client.patterns.values.polars_forms import POLARS_FORMS
 
-type Build = Callable[..., Any]
-
+ARRAY: Final = "numpy.ndarray"
+ARRAY_DATA_PART: Final = 2
 BIG_INTEGER: Final = "builtins.int"
 DATETIME: Final = "datetime.datetime"
 SIMPLE_DATETIME: Final = "datetime"
@@ -31,25 +39,6 @@ _DEFAULT_FACTORIES: Final = {
 }
 
 _UUID_SAFETY: Final = {one.value: one for one in uuid.SafeUUID}
-
-
-def _first(part: Any, *_: Any) -> Any:
-    return part
-
-
-@attrs.frozen
-class Form:
-    """How the values of one type are split into parts and built again.
-
-    Attributes:
-        getters: Each returns one part of a value, or raises ValueError if the value cannot be stored.
-        builder: Takes the type, and returns the function that builds a value from its parts.
-        to_plain: Builds the plain value for ``Cache.get`` from the parts. None builds the value itself.
-    """
-
-    getters: tuple[Callable[[Any], Any], ...]
-    builder: Callable[[Any], Build] = _first
-    to_plain: Build | None = _first
 
 
 def qualified_name(kind: type) -> str:
@@ -63,13 +52,6 @@ def builder_for(name: str) -> Build:
     form = FORMS[name]
     with defer_forks():
         return form.builder(pkgutil.resolve_name(name))
-
-
-def checked_list(part: Any) -> list[Any]:
-    """Return a stored list. Raises TypeError otherwise, because iterating a ``range`` can fill the memory."""
-    if type(part) is not list:
-        raise TypeError(f"expected a list, got {type(part).__name__}")
-    return part
 
 
 def are_simple_datetimes(moments: Sequence[datetime.datetime]) -> bool:
@@ -90,14 +72,16 @@ def _clock_form(kind: type[datetime.datetime | datetime.time]) -> Form:
     return Form(getters, lambda _: build, to_plain)
 
 
-def _zone_form(arguments: Callable[[Any], Sequence[Any]], builder: Callable[[Any], Build] = _first) -> Form:
+def _zone_form(
+    arguments: Callable[[Any], Sequence[Any]], builder: Callable[[Any], Build] = first_part
+) -> Form:
     """Return the form of a time zone, given the scalar arguments that build it."""
 
     def with_list(kind: Any) -> Build:
         build = builder(kind)
         return lambda args: build(*checked_list(args))
 
-    return Form((lambda one: list(arguments(one)),), with_list, None)
+    return Form((lambda one: list(arguments(one)),), with_list, None, is_fallible=True)
 
 
 def _offset_s(zone: datetime.tzinfo) -> float:
@@ -118,7 +102,7 @@ def _reduced_args(zone: Any) -> Any:
     return zone.__reduce__()[1]
 
 
-def _mapping_form(*getters: Callable[[Any], Any], builder: Callable[[Any], Build] = _first) -> Form:
+def _mapping_form(*getters: Callable[[Any], Any], builder: Callable[[Any], Build] = first_part) -> Form:
     def with_items(kind: Any) -> Build:
         build = builder(kind)
         return lambda keys, values, *rest: build(dict(zip(checked_list(keys), values, strict=True)), *rest)
@@ -170,12 +154,14 @@ def _logger_name(logger: logging.Logger) -> str:
 def _array_dtype(array: Any) -> str:
     if array.dtype.kind not in "biufcSUMm" or array.dtype.metadata or (array.ndim > 1 and not array.size):
         raise ValueError("holds objects or records, or is an empty matrix")
+    if not array.itemsize:
+        raise ValueError("has items of no size")
     return str(array.dtype.str)
 
 
 def _array_builder(kind: Any) -> Build:
     def build(dtype: str, shape: list[int], data: bytes, is_fortran: bool, is_writeable: bool) -> Any:
-        flat = pkgutil.resolve_name("numpy.frombuffer")(data, dtype)
+        flat = import_library("numpy").frombuffer(data, dtype)
         array = kind.copy(flat.reshape(checked_list(shape)), "F" if is_fortran else "C")
         array.flags.writeable = is_writeable
         _array_dtype(array)
@@ -185,7 +171,7 @@ def _array_builder(kind: Any) -> Build:
 
 
 def _scalar_from_bytes(dtype: str, data: bytes) -> Any:
-    (scalar,) = builder_for("numpy.ndarray")(dtype, [1], data, False, True)
+    (scalar,) = builder_for(ARRAY)(dtype, [1], data, False, True)
     return scalar
 
 
@@ -196,12 +182,8 @@ def _build_uuid(text: str, safety: int | None) -> uuid.UUID:
     return one
 
 
-def _as_list(*parts: Any) -> list[Any]:
-    return list(parts)
-
-
 def _attributes_form(*names: str) -> Form:
-    return Form(tuple(map(attrgetter, names)), to_plain=_as_list)
+    return Form(tuple(map(attrgetter, names)), to_plain=as_list)
 
 
 _TEXT_TYPES: Final = (
@@ -249,9 +231,9 @@ FORMS: Final[Mapping[str, Form]] = {
     "builtins.bytes": Form((lambda one: base64.b64encode(one).decode(),), lambda _: base64.b64decode, None),
     "builtins.bytearray": Form((bytes,), lambda kind: lambda data: kind(memoryview(data))),
     "fractions.Fraction": Form((str,), lambda kind: lambda text: kind(*map(int, text.split("/")))),
-    "types.SimpleNamespace": Form((vars,), lambda kind: lambda state: kind(**state)),
+    "types.SimpleNamespace": Form((vars,), lambda kind: lambda state: kind(**state), is_fallible=True),
     "logging.Logger": Form((_logger_name,), lambda _: logging.getLogger),
-    "numpy.ndarray": Form(
+    ARRAY: Form(
         (
             _array_dtype,
             lambda one: list(one.shape),
@@ -260,11 +242,11 @@ FORMS: Final[Mapping[str, Form]] = {
             attrgetter("flags.writeable"),
         ),
         _array_builder,
-        lambda *parts: builder_for("numpy.ndarray")(*parts).tolist(),
+        lambda *parts: builder_for(ARRAY)(*parts).tolist(),
     ),
     "builtins.complex": _attributes_form("real", "imag"),
     "builtins.range": _attributes_form("start", "stop", "step"),
-    "re.Pattern": Form((attrgetter("pattern"), attrgetter("flags")), lambda _: re.compile),
+    "re.Pattern": Form((attrgetter("pattern"), attrgetter("flags")), lambda _: re.compile, is_fallible=True),
     SIMPLE_DATETIME: Form((datetime.datetime.isoformat,), lambda _: datetime.datetime.fromisoformat),
     DATETIME: _clock_form(datetime.datetime),
     "datetime.time": _clock_form(datetime.time),
@@ -286,12 +268,22 @@ FORMS: Final[Mapping[str, Form]] = {
     "bson.tz_util.FixedOffset": _zone_form(lambda one: (_offset_s(one), one.tzname(None)), _with_offset),
     "bson.int64.Int64": Form((int,)),
     "msgpack.ext.Timestamp": _attributes_form("seconds", "nanoseconds"),
+    **PANDAS_FORMS,
+    **POLARS_FORMS,
 }
 """Maps the qualified name of each type to its form."""
+
+
+def frame_form(kind: type) -> Form | None:
+    """Return the form of a type of pandas or polars, or None for any other type."""
+    name = form_name(kind) or ""
+    return PANDAS_FORMS.get(name) or POLARS_FORMS.get(name)
 
 
 def form_name(kind: type) -> str | None:
     """Return the key of a type in :data:`FORMS`, or None if it has none."""
     if kind.__module__ == "pytz.tzfile":  # pytz has a class for each zone, and one function that builds them
         return "pytz._p"
+    if kind.__module__ == OFFSETS_MODULE:
+        return OFFSET
     return name if (name := qualified_name(kind)) in FORMS else None

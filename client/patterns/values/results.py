@@ -20,6 +20,11 @@ from pycluster.client.patterns.values.annotations import (
     receiver_class,
     return_type,
 )
+from pycluster.client.patterns.values.attachments import (
+    ATTACHMENTS_MARK,
+    dump_json_tree,
+    load_with_attachments,
+)
 from pycluster.client.patterns.values.class_table import ClassTable
 from pycluster.client.patterns.values.classes import AnnotatedClasses, digest_of
 from pycluster.client.patterns.values.envelope import (
@@ -59,7 +64,6 @@ _JSON_CODE: Final = JSON.code[0]
 _MSGPACK_CODE: Final = MSGPACK.code[0]
 _STATE_CODES: Final = (_JSON_CODE, _MSGPACK_CODE)
 _PICKLE_CODE: Final = PICKLE.code[0]
-_encode_json: Final = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":")).encode
 
 
 class ResultCodec:
@@ -141,7 +145,7 @@ class ResultCodec:
         tree = self._writers[is_msgpack].write(value)
         if is_msgpack:
             return MSGPACK.dump_tree(tree, big_integer_node)
-        return _encode_json(tree).encode("utf-8", "surrogatepass")
+        return dump_json_tree(tree)
 
 
 class FunctionResults:
@@ -227,6 +231,8 @@ class _TreeParser:
     def _parse(self, code: int, payload: bytes) -> Any:
         if code == _MSGPACK_CODE:
             return MSGPACK.load_tree(payload, self._read)
+        if payload[0] == ATTACHMENTS_MARK:
+            return load_with_attachments(payload, self._read)
         value, end = self._scan_json(text := payload.decode("utf-8", "surrogatepass"), 0)
         if end != len(text):
             raise ValueError("data follows the value")

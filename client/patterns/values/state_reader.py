@@ -13,14 +13,9 @@ from typing import Any, Final
 
 from pycluster.client.patterns.values.class_table import ClassTable
 from pycluster.client.patterns.values.classes import model_fields
+from pycluster.client.patterns.values.forms import Build, checked_list
 from pycluster.client.patterns.values.layouts import allocator, builtin_base, is_model, slots_of
-from pycluster.client.patterns.values.library_types import (
-    FORMS,
-    SIMPLE_DATETIME,
-    Build,
-    builder_for,
-    checked_list,
-)
+from pycluster.client.patterns.values.library_types import FORMS, SIMPLE_DATETIME, builder_for
 from pycluster.client.patterns.values.state_tags import (
     BASE,
     COLUMNS,
@@ -55,7 +50,7 @@ def exact_reader(classes: ClassTable) -> Read:
         kind = classes.find(tag)
         if issubclass(kind, enum.Enum):
             return _parts_reader(lambda value, name: kind(value) if name is None else kind[name])
-        return _object_reader(kind)
+        return object_reader(kind)
 
     readers = Memo(reader_for)
     return lambda node: readers[node.pop(TAG)](node) if TAG in node else node
@@ -122,7 +117,8 @@ def _read_copies(kind: Any, node: Node) -> list[Any]:
     )
 
 
-def _object_reader(kind: type) -> Read:
+def object_reader(kind: type) -> Read:
+    """Return the function that builds the instances of a class from their nodes."""
     base, setters = builtin_base(kind), {name: slot.__set__ for name, slot in slots_of(kind).items()}
     new: Any = allocator(kind) if base is None else base.build
     fields = set(model_fields(kind)) if is_model(kind) else None

@@ -14,6 +14,7 @@ COUNT: Final = "$count"
 DICTS: Final = "dicts"
 LISTS: Final = "lists"
 SETS: Final = "sets"
+ATTACHMENT: Final = "attachment"
 
 MODEL_SLOTS: Final = ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
 """A pydantic model omits these slots if all its fields are set, and it has no extra or private attributes."""

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from pycluster.client.patterns.values.class_table import ClassTable
 from pycluster.client.patterns.values.classes import SCALAR_TYPES, class_tag, model_fields
+from pycluster.client.patterns.values.interruptions import raise_if_interrupted
 from pycluster.client.patterns.values.layouts import (
     builtin_base,
     has_declared_fields,
@@ -22,15 +23,19 @@ from pycluster.client.patterns.values.layouts import (
     slots_of,
 )
 from pycluster.client.patterns.values.library_types import (
+    ARRAY,
+    ARRAY_DATA_PART,
     BIG_INTEGER,
     DATETIME,
     FORMS,
     SIMPLE_DATETIME,
     are_simple_datetimes,
+    builder_for,
     form_name,
 )
 from pycluster.client.patterns.values.methods import reads_attribute
 from pycluster.client.patterns.values.refusals import RefusedTypeError
+from pycluster.client.patterns.values.state_reader import object_reader
 from pycluster.client.patterns.values.state_tags import (
     BASE,
     COLUMNS,
@@ -59,13 +64,15 @@ class StateWriter:
 
     Args:
         classes: The classes that may appear.
-        has_bytes: Whether the tree may contain bytes.
+        has_bytes: Whether the tree may contain bytes anywhere, and not only within binary forms.
+        has_views: Whether the data of an array is a ``memoryview``, which a hit reads without a copy.
     """
 
-    def __init__(self, classes: ClassTable, *, has_bytes: bool) -> None:
-        self._classes = classes
+    def __init__(self, classes: ClassTable, *, has_bytes: bool, has_views: bool = False) -> None:
+        self._classes, self._has_views = classes, has_views
         self._scalars = SCALAR_TYPES | {bytes} if has_bytes else SCALAR_TYPES
         self._writers: Memo[type, Write] = Memo(self._writer_for)
+        self._binary = self if has_bytes else StateWriter(classes, has_bytes=True, has_views=True)
 
     def write(self, value: Any) -> Any:
         """Return the tree of a value."""
@@ -115,11 +122,17 @@ class StateWriter:
         return self._write_parts(SIMPLE_DATETIME if are_simple_datetimes((moment,)) else DATETIME, moment)
 
     def _write_parts(self, name: str, value: Any) -> Any:
+        form = FORMS[name]
         try:
-            parts = [get(value) for get in FORMS[name].getters]
+            parts = [get(value) for get in form.getters]
         except ValueError as exc:
             raise RefusedTypeError(type(value), str(exc)) from exc
-        return {TAG: name, PARTS: self._write_list(parts)}
+        trees = (self._binary if form.is_binary else self)._write_list(parts)
+        if form.is_fallible:
+            _check_readable(type(value), lambda: builder_for(name)(*parts))
+        elif self._has_views and name == ARRAY:
+            trees[ARRAY_DATA_PART] = memoryview(trees[ARRAY_DATA_PART])
+        return {TAG: name, PARTS: trees}
 
     def _object_writer(self, tag: str, kind: type) -> Write:
         has_dict, slots, base = bool(kind.__dictoffset__), slots_of(kind), builtin_base(kind)
@@ -130,8 +143,10 @@ class StateWriter:
         )
 
         may_cache_hash, reads_alias = _may_cache_hash(kind), reads_attribute(kind, "__orig_class__")
+        is_untried = not hasattr(kind, "__del__")  # a trial copy would be finalized
 
         def write(one: Any) -> Any:
+            nonlocal is_untried
             if may_cache_hash:
                 _check_no_cached_hash(one, slots)
             state = one.__dict__ if has_dict else {}
@@ -145,6 +160,10 @@ class StateWriter:
                 node[SLOTS] = self._write_values(values)
             if base is not None:
                 node[BASE] = self.write(base.extract(one))
+            if is_untried:
+                copy = {SLOTS: slot_values(one, slots)} | ({BASE: base.extract(one)} if base else {})
+                _check_readable(kind, lambda: object_reader(kind)({**state, **copy}))
+                is_untried = False
             return node
 
         return write
@@ -159,16 +178,26 @@ class StateWriter:
             return _set_columns(items)
         if (name := form_name(kind)) is not None:
             name = SIMPLE_DATETIME if name == DATETIME and are_simple_datetimes(items) else name
-            try:
-                columns = [list(map(get, items)) for get in FORMS[name].getters]
-            except ValueError as exc:
-                raise RefusedTypeError(kind, str(exc)) from exc
-            return {TAG: name, COLUMNS: list(map(self._write_list, columns))}
+            return self._part_columns(name, kind, items)
         self.write(items[0])  # checks and registers the class
         tag = self._classes.tags.get(kind)
         if tag is None or issubclass(kind, enum.Enum) or _may_cache_hash(kind):
             return None
         return self._object_columns(tag, kind, items)
+
+    def _part_columns(self, name: str, kind: type, items: list[Any]) -> Any:
+        form = FORMS[name]
+        try:
+            columns = [list(map(get, items)) for get in form.getters]
+        except ValueError as exc:
+            raise RefusedTypeError(kind, str(exc)) from exc
+        node = {
+            TAG: name,
+            COLUMNS: list(map((self._binary if form.is_binary else self)._write_list, columns)),
+        }
+        if form.is_fallible:
+            _check_readable(kind, lambda: list(map(builder_for(name), *columns, strict=True)))
+        return node
 
     def _list_columns(self, items: list[list[Any]]) -> Any:
         if self._scalars.issuperset(map(type, chain.from_iterable(items))):
@@ -206,6 +235,15 @@ class StateWriter:
 def big_integer_node(number: int) -> Any:
     """Return the tree of an integer that MessagePack cannot represent."""
     return {TAG: BIG_INTEGER, PARTS: [get(number) for get in FORMS[BIG_INTEGER].getters]}
+
+
+def _check_readable(kind: type, build: Callable[[], object]) -> None:
+    """Build a value as a hit would. Raises RefusedTypeError if that fails."""
+    try:
+        build()
+    except Exception as exc:  # a library can raise any exception
+        raise_if_interrupted(exc, build)
+        raise RefusedTypeError(kind, f"a hit could not rebuild ({type(exc).__name__}: {exc})") from exc
 
 
 def _have_text_keys(items: list[dict[Any, Any]]) -> bool:

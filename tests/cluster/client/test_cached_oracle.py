@@ -18,6 +18,7 @@ from typing import Any
 
 import pydantic
 import pytest
+from unit.client.patterns.values.frames import random_frame
 from unit.client.patterns.values.oracle import state_of
 
 from pycluster.client import AsyncCluster, Cluster
@@ -25,9 +26,11 @@ from pycluster.client.patterns import AsyncCache, AsyncNearCache, Cache, NearCac
 from pycluster.client.patterns.values.state_writer import COLUMN_LENGTH_MIN
 
 type Type = tuple[Any, ...]
-"""A name from `LEAVES`, `CONTAINERS` or the classes, and the type arguments."""
+"""`FRAME` or a name from `LEAVES`, `CONTAINERS` or the classes, and the type arguments."""
 
 MOMENT = datetime.datetime(2026, 10, 25, 2, 30)
+FRAME = "pandas.DataFrame | polars.DataFrame"
+"""Not in `LEAVES`, because lists of frames would make the test slow."""
 LEAVES: dict[str, list[Any]] = {
     "int": [0, -1, 2**63 - 1],
     "float": [1.0, -0.0, float("inf")],
@@ -59,6 +62,7 @@ CLASS_HEADERS = {
     "enum": "class {}(enum.Enum):",
 }
 ARGUMENTS = [1, True, 1.0, "1", None, [1], (1,), {"a": 1, "b": 2}, {"b": 2, "a": 1}, MOMENT]
+ARGUMENTS += [random_frame(random.Random(seed)) for seed in range(3)]
 MODULE = "generated_service"
 
 
@@ -73,7 +77,7 @@ class Release:
     has_secret: bool = False
 
     def __post_init__(self) -> None:
-        lines = ["import attrs, dataclasses, datetime, decimal, enum, pydantic, typing, uuid"]
+        lines = ["import attrs, dataclasses, datetime, decimal, enum, pandas, polars, pydantic, typing, uuid"]
         for name, (style, fields) in self.classes.items():
             lines.append(CLASS_HEADERS[style].format(name))
             line = {"enum": "    {0} = {0!r}", "typed dict": "    {}: {}"}.get(style, "    {}: {} = None")
@@ -100,6 +104,8 @@ class Release:
         if name == "typing.Any" and rng.random() < 0.02:
             self.has_secret = True
             return pydantic.SecretStr("secret")
+        if name == FRAME:
+            return random_frame(rng)
         if name in LEAVES:
             return rng.choice(LEAVES[name])
         if name == "union":
@@ -150,7 +156,8 @@ def first_release(rng: random.Random) -> Release:
     for name in "ABC":
         fields = {field: random_type(rng, list(classes)) for field in ("x", "y")}
         classes[name] = rng.choice(list(CLASS_HEADERS)), fields
-    return Release(classes, rng.choice([("C",), ("list", ("C",)), random_type(rng, list(classes))]))
+    result = rng.choice([("C",), ("list", ("C",)), random_type(rng, list(classes))])
+    return Release(classes, rng.choice([result, result, result, (FRAME,), ("tuple", result, (FRAME,))]))
 
 
 async def resolve(result: Any) -> Any:

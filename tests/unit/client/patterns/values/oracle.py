@@ -12,6 +12,10 @@ import pydantic
 def state_of(value: Any) -> Any:
     """Return a structure that is equal for two values only if their types and state are the same."""
     kind, parts = type(value), list[Any]()
+    if kind.__module__.startswith(("pandas", "polars")):
+        from unit.client.patterns.values.frames import frame_state  # the libraries are slow to import
+
+        return frame_state(value, state_of)
     if isinstance(value, enum.Enum):
         return kind, value.value
     if isinstance(value, datetime.datetime | datetime.time):

@@ -492,6 +492,7 @@ def test_fingerprint_of_an_orm_class_covers_its_unannotated_columns() -> None:
 
 def test_cache_imports_no_optional_library() -> None:
     libraries = {"pydantic", "sqlalchemy", "django", "numpy", "pytz", "dateutil", "asyncpg", "msgpack"}
+    libraries |= {"pandas", "polars", "pyarrow"}
     code = (
         f"import sys; from pycluster.client.patterns import Cache; print(*sys.modules.keys() & {libraries})"
     )
