@@ -8,6 +8,7 @@ It therefore uses only the public API, and the syntax of Python 3.11.
 """
 
 import collections
+import contextlib
 import dataclasses
 import datetime
 import decimal
@@ -28,7 +29,7 @@ import pydantic
 from django.utils.datastructures import MultiValueDict
 from django.utils.safestring import SafeString
 
-from pycluster.client import Cluster
+from pycluster.client import Cluster, UsageError
 from pycluster.client.patterns import Cache
 
 T = typing.TypeVar("T")
@@ -163,9 +164,10 @@ def sample_keys() -> dict[str, str]:
         add(f"default key: {name}", one, None, value)
     for name, value in (PLAIN | TEMPLATE_ONLY).items():
         add(f"template: {name}", one, "k:{value}", value)
-    captured = {"class": pathlib.Path, "module": json, "function": closure(1), "empty list": []}
+    captured = {"class": pathlib.Path, "module": json, "function": closure(1)}
     for name, value in (captured | PLAIN | DEFAULT_KEY_ONLY).items():
-        add(f"closure: {name}", closure(value), None, 1)
+        with contextlib.suppress(UsageError):  # the value is mutable
+            add(f"closure: {name}", closure(value), None, 1)
     add("all kinds of parameters", many, None, 1, "de", 2, 3, z=1, a=2)
     add("defaults", many, None, first=1)
     add("partial", functools.partial(many, (1,), flag=True, theme="dark"), None)

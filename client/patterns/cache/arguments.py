@@ -73,15 +73,6 @@ def has_encoding(value: Any) -> bool:
     return True
 
 
-def is_same_value(value: Any, other: Any) -> bool:
-    """Return whether two values have the same encoding."""
-    if type(value) is not type(other):
-        return False
-    if type(value) in PRIMITIVE_TYPES:
-        return repr(value) == repr(other)
-    return has_encoding(value) and has_encoding(other) and encode_argument(value) == encode_argument(other)
-
-
 def shorten(text: str) -> str:
     """Return ``text``, or its digest if it is too long for a key."""
     return text if len(text) <= TEXT_LENGTH_MAX else _digest(text)

@@ -199,6 +199,7 @@ class AsyncCache:
         *,
         key: str | None = None,
         ignore: Sequence[str] = (),
+        supplied: Sequence[str] | None = None,
         tags: Sequence[str] = (),
         guard: GuardCheck | None = None,
         depends: Sequence[Rows] | DependencySource = (),
@@ -212,6 +213,8 @@ class AsyncCache:
                 key is derived from the function's name and all arguments.
             ignore: The parameters and captured variables to leave out of the key, such as ``["session"]``.
                 The result must not depend on them.
+            supplied: The parameters that the decorators below ``cached`` supply, such as ``["session"]``, or
+                ``[]`` if they pass all arguments on unchanged. Most decorators require this option.
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
             depends: A :class:`Database`, to invalidate the result whenever something changes that the
@@ -239,6 +242,7 @@ class AsyncCache:
                     guard,
                     depends,
                     ignore,
+                    supplied,
                 ),
             )
 

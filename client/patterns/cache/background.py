@@ -4,37 +4,20 @@ By then, the caller may have changed an argument or closed a connection. The loa
 immutable, or the refresh would store another call's result under this call's key.
 """
 
-import dataclasses
-import datetime
-import decimal
 import dis
-import enum
 import functools
-import ipaddress
-import logging
-import numbers
 import types
-import uuid
 from collections.abc import Callable, Iterable
-from pathlib import PurePath
-from typing import Any, Final
-
-import attrs
+from typing import Any
 
 from pycluster.client.errors import UsageError
-
-_CONSTANT_TYPES: Final = (
-    *(str, bytes, types.NoneType, range, numbers.Number, decimal.Decimal, uuid.UUID, enum.Enum, PurePath),
-    *(datetime.date, datetime.time, datetime.timedelta, datetime.tzinfo),
-    *(ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network, ipaddress.IPv6Network),
-    *(type, types.ModuleType, logging.Logger),
-)
+from pycluster.client.patterns.cache.immutability import is_global, is_immutable
 
 
 def check_immutable(values: Iterable[Any], loader_name: str) -> None:
     """Raise UsageError if one of a loader's inputs can change."""
     for value in values:
-        if not _is_immutable(value):
+        if not is_immutable(value):
             raise _refusal(loader_name, f"its input of type {type(value).__name__} can change")
 
 
@@ -64,7 +47,7 @@ def _pin(value: Any, name: str) -> Any:
     if isinstance(value, functools.partial):
         keywords = {keyword: _pin(one, name) for keyword, one in value.keywords.items()}
         return functools.partial(_pin(value.func, name), *[_pin(one, name) for one in value.args], **keywords)
-    if not isinstance(value, types.FunctionType) or _is_global(value):
+    if not isinstance(value, types.FunctionType) or is_global(value):
         check_immutable([value], name)
         return value
     if variable := _assigned_capture(value.__code__):
@@ -85,37 +68,6 @@ def _assigned_capture(code: types.CodeType) -> str:
     """Return a captured variable that the code assigns, or ""."""
     assigned = (one.argval for one in dis.get_instructions(code) if one.opname == "STORE_DEREF")
     return next((variable for variable in assigned if variable in code.co_freevars), "")
-
-
-def _is_global(function: object) -> bool:
-    """Return whether a function, with any decorators, is defined at the top level of a module or class."""
-    return "<" not in getattr(function, "__qualname__", "<")
-
-
-def _is_immutable(value: Any) -> bool:
-    if isinstance(value, _CONSTANT_TYPES):
-        return True
-    if isinstance(value, (tuple, frozenset)):
-        return all(map(_is_immutable, value))
-    if isinstance(value, frozendict):
-        return all(map(_is_immutable, value.items()))
-    if callable(value) and _is_global(value):
-        # A cached method keeps its receiver in `_bound`.
-        return _is_immutable((getattr(value, "__self__", None), getattr(value, "_bound", ())))
-    fields = _frozen_fields(value)
-    return fields is not None and all(map(_is_immutable, fields))
-
-
-def _frozen_fields(value: Any) -> Iterable[Any] | None:
-    """Return the field values of a frozen dataclass, attrs instance or pydantic model, or else None."""
-    kind: Any = type(value)
-    if hasattr(kind, "__dataclass_params__") and kind.__dataclass_params__.frozen:
-        return [getattr(value, one.name) for one in dataclasses.fields(kind)]
-    if attrs.has(type(value)) and attrs.inspect(kind).is_frozen:
-        return attrs.astuple(value, recurse=False)
-    if hasattr(kind, "model_fields") and kind.model_config.get("frozen") and not kind.__private_attributes__:
-        return [one for _, one in value]
-    return None
 
 
 def _refusal(loader_name: str, reason: str) -> UsageError:

@@ -195,6 +195,7 @@ class Cache:
         *,
         key: str | None = None,
         ignore: Sequence[str] = (),
+        supplied: Sequence[str] | None = None,
         tags: Sequence[str] = (),
         guard: GuardCheck | None = None,
         depends: Sequence[Rows] | DependencySource = (),
@@ -208,6 +209,8 @@ class Cache:
                 key is derived from the function's name and all arguments.
             ignore: The parameters and captured variables to leave out of the key, such as ``["session"]``.
                 The result must not depend on them.
+            supplied: The parameters that the decorators below ``cached`` supply, such as ``["session"]``, or
+                ``[]`` if they pass all arguments on unchanged. Most decorators require this option.
             tags: Tag templates in the same format. See :meth:`invalidate`.
             guard: Skips the function for IDs that do not exist, such as ``users.for_id("{user_id}")``.
             depends: A :class:`Database`, to invalidate the result whenever something changes that the
@@ -235,6 +238,7 @@ class Cache:
                     guard,
                     depends,
                     ignore,
+                    supplied,
                 ),
             )
 

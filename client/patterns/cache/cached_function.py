@@ -101,6 +101,7 @@ class CachedFunction:
         depends: The database rows that the results depend on. Their values may be templates. A database
             selects automatic dependencies.
         ignore: The parameters and captured variables to leave out of the key.
+        supplied: The parameters that the function's decorators supply, or None if they are not declared.
     """
 
     def __init__(
@@ -115,10 +116,11 @@ class CachedFunction:
         guard: GuardCheck | None = None,
         depends: Iterable[Rows] | DependencySource = (),
         ignore: Sequence[str] = (),
+        supplied: Sequence[str] | None = None,
     ) -> None:
         watch_pools()
         self.function, self._name = function, name_of_loader(function)
-        self._keys = CallKeys(function, key, tags, prefix, registry, ignore)
+        self._keys = CallKeys(function, key, tags, prefix, registry, ignore, supplied)
         self.identify = self._keys.identify
         """Builds the cache key and the variant of a call."""
         self.key = self._keys.key
@@ -159,7 +161,7 @@ class CachedFunction:
             return self._build_request(args, kwargs, key, passed)
         if passed:
             memo_key = (memo_key, passed)
-        if self.results.depends_on_receiver and args:
+        if self.results.codec is None and self.results.depends_on_receiver and args:
             memo_key = (memo_key, receiver_class(args[0]))
         if key:
             memo_key = (memo_key, key)

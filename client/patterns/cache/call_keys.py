@@ -5,7 +5,7 @@ import functools
 import inspect
 import string
 import uuid
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
@@ -17,16 +17,16 @@ from pycluster.client.patterns.cache.arguments import (
     shorten,
 )
 from pycluster.client.patterns.cache.captured_variables import CapturedVariables
+from pycluster.client.patterns.cache.decorators import check_decorators, supplied_error
 from pycluster.client.patterns.cache.function_registry import FunctionRegistry
 from pycluster.client.patterns.cache.key_errors import argument_error, check_default_key
 from pycluster.client.patterns.cache.key_patterns import KeyPattern
 from pycluster.client.patterns.cache.key_templates import KeyTemplate, parameter_of, placeholder_names
-from pycluster.client.patterns.cache.naming import UNASSIGNED, FunctionName, signature_of
+from pycluster.client.patterns.cache.naming import UNASSIGNED, FunctionName
 from pycluster.client.patterns.cache.omitted_parameters import OmittedParameters
-from pycluster.client.patterns.cache.supplied_parameters import supplied_parameters
+from pycluster.client.patterns.cache.signatures import signature_of
 from pycluster.client.patterns.cache.tags import encode_variant, extend_variant
 from pycluster.client.patterns.cache.unicode_escapes import escape_recent_characters
-from pycluster.client.patterns.cache.wrappers import Positions, positions_of
 
 _MEMOIZED_TYPES: Final = frozenset({int, str, type(None), uuid.UUID})
 
@@ -42,14 +42,15 @@ class CallKeys:
         prefix: Prepended to every key.
         registry: The registry of the cache's functions, used to detect key collisions.
         ignore: The parameters and captured variables that do not affect the result.
+        supplied: The parameters that the function's decorators supply, or None if they are not declared.
 
     Attributes:
         fixed_prefix: The text after ``prefix`` with which all of the function's keys start. It may be empty.
         pattern: The pattern of the key template, or None.
 
     Raises:
-        UsageError: a template or ``ignore`` has an unknown name, or a template is required because the
-            function depends on an object or cannot be distinguished from another function.
+        UsageError: a template or ``ignore`` has an unknown name, a decorator requires ``supplied``, or a
+            template is required because the function depends on an object or has another function's name.
     """
 
     def __init__(
@@ -60,40 +61,41 @@ class CallKeys:
         prefix: str = "",
         registry: FunctionRegistry | None = None,
         ignore: Sequence[str] = (),
+        supplied: Sequence[str] | None = None,
     ) -> None:
         if isinstance(tags, str):
             raise UsageError(f"tags must be a list of templates, not a string; use [{tags!r}]")
-        if isinstance(ignore, str):
-            raise UsageError(f"ignore must be a list of names, not a string; use [{ignore!r}]")
+        for option, names in (("ignore", ignore), ("supplied", supplied)):
+            if isinstance(names, str):
+                raise UsageError(f"{option} must be a list of names, not a string; use [{names!r}]")
         self._signature, self._ignore = signature_of(function), tuple(ignore)
         self._function = function_name = FunctionName.of(function, self._ignore)
+        check_decorators(function, function_name.text.partition("[")[0], supplied)
+        self._supplied = tuple(supplied or ())
         parameters = self._signature.parameters
         self._keyed = tuple(name for name in parameters if name not in self._ignore)
         self._in_key = (
             self._keyed if template is None else tuple(map(parameter_of, placeholder_names(template)))
         )
-        positions = positions_of(function)
-        owner = getattr(function, "__qualname__", "").rpartition(".")[0]
-        self._omitted = OmittedParameters(function_name.text, owner, self._signature, self._in_key, positions)
-        if len(self._keyed) < len(parameters):
-            self._omitted.require_names()
+        self._omitted = OmittedParameters(function, function_name.text, self._signature, self._in_key)
         self._inputs: dict[str, None] = dict.fromkeys(self._keyed if template is None else ())
-        self._supplied = supplied_parameters(function)
-        self._check_supplied()
+        if template is None and (used := [name for name in self._supplied if name not in self._ignore]):
+            raise supplied_error(function_name.text, used, self._ignore)
         if template is not None:
-            self._add_template(template, is_key=True)
+            self._add_template(template)
         for tag in tags:
             self._add_template(tag)
         self._check_ignore(template)
-        self.pattern, self._captured = None, None
+        self.pattern = None
+        self._marks: Callable[[], str] | None = None
         if template is None:
-            check = functools.partial(check_default_key, signature=self._signature, ignore=self._ignore)
+            check = functools.partial(check_default_key, definition=function, ignore=self._ignore)
             check(function_name)
-            if function_name.inputs():
-                self._captured = CapturedVariables(function, function_name, check)
+            if function_name.cells:
+                self._marks = CapturedVariables(function, function_name, check).marks
         else:
             patterns = {} if registry is None else registry.patterns
-            self.pattern = patterns[template] = KeyPattern(template, self._signature, patterns)
+            self.pattern = patterns[template] = KeyPattern(template, function, patterns)
         if registry is not None:
             if template is None:
                 registry.add(function_name)
@@ -103,20 +105,20 @@ class CallKeys:
         # Most calls pass all arguments positionally and can skip `Signature.bind`.
         simple = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in parameters.values())
         self._names = tuple(parameters) if simple else None
-        self._defaults = {name: one.default for name, one in parameters.items()}
+        self._defaults = {name: one.default for name, one in parameters.items()} | dict.fromkeys(
+            self._supplied
+        )
+        # A decorator may shift the positional arguments from a supplied parameter onwards.
+        positional = [name for name, one in parameters.items() if one.kind < one.KEYWORD_ONLY]
+        self._shifted = next((name for name in positional if name in self._supplied), "")
+        self._positional_max = positional.index(self._shifted) if self._shifted else len(positional)
         self._template = None if template is None else KeyTemplate(template, self._defaults)
-        self._count = len(parameters) if simple else None
+        self._count = len(parameters) if simple and not self._shifted else None
         self._keyed_count = self._count if len(self._keyed) == self._count else None
         self.fixed_prefix = self._template.fixed_prefix if self._template else f"{function_name.text}:"
         self._prefix, self._start = prefix, prefix + self.fixed_prefix
         self._variant = encode_variant(function_name.marks)
         self._variadic = next((one.name for one in parameters.values() if one.kind is one.VAR_POSITIONAL), "")
-        self._is_wrapped = positions is not Positions.KEPT
-        self._marks: Callable[[tuple[Any, ...], Mapping[str, Any]], str] | None = None
-        if self._captured is not None:
-            self._marks = self._captured.marks
-        if self._is_wrapped:
-            self._marks = self._marks_of_wrapped
         self.identify = self._identify if self._marks is None else self._identify_marked
         """Returns a call's key, and its :attr:`Tags.variant`, which tells apart calls with the same key."""
 
@@ -126,14 +128,10 @@ class CallKeys:
         Raises UsageError, or TypeError if the arguments do not fit the signature.
         """
         self._omitted.check_reference(args, kwargs)
-        return self._identify(*self._complete(args, kwargs, self._in_key))[0]
-
-    def _marks_of_wrapped(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
-        marks = self._omitted.check_wrapped_call(args, kwargs)
-        return marks if self._captured is None else marks + self._captured.marks(args, kwargs)
+        return self._identify(*self._complete(args, kwargs))[0]
 
     def _identify_marked(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, bytes]:
-        marks = self._marks and self._marks(args, kwargs)
+        marks = self._marks and self._marks()
         key, variant = self._identify(args, kwargs)
         return key, extend_variant(variant, marks) if marks else variant
 
@@ -216,7 +214,7 @@ class CallKeys:
 
         That rules out mutable arguments, and types whose values can equal others, such as 1.0 and True.
         """
-        if self._marks is not None and (marks := self._marks(args, kwargs)):
+        if self._marks is not None and (marks := self._marks()):
             args = (*map(self._bind(args, kwargs).__getitem__, self._inputs), marks)
         elif kwargs or len(args) != self._count or len(args) != len(self._inputs):
             args = tuple(map(self._bind(args, kwargs).__getitem__, self._inputs))
@@ -225,8 +223,8 @@ class CallKeys:
                 return None
         return args
 
-    def _add_template(self, template: str, *, is_key: bool = False) -> None:
-        """Record the parameters that a template uses. Raises UsageError if the function lacks one."""
+    def _add_template(self, template: str) -> None:
+        """Record the parameters that a template uses. Raises UsageError if one is unknown or supplied."""
         parameters, used = self._signature.parameters, set(self._inputs)
         for field in placeholder_names(template):
             name = parameter_of(field)
@@ -235,26 +233,13 @@ class CallKeys:
                     f"template {template!r} refers to {{{field}}}, but {self._function.text} has no such "
                     "parameter; insert a captured variable with an f-string, and double the other braces"
                 )
+            if name in self._supplied:
+                raise supplied_error(self._function.text, [name], None)
             used.add(name)
-            self._omitted.require_names()
-            if not is_key:
-                self._omitted.require_exact_names()
         self._inputs = {name: None for name in parameters if name in used}
-        self._check_supplied()
-
-    def _check_supplied(self) -> None:
-        """Raise UsageError if a key or a template could get another value than the function does."""
-        if names := [name for name in self._inputs if name in self._supplied]:
-            raise self._supplied_error(f"another decorator may supply {' and '.join(names)}")
-
-    def _supplied_error(self, cause: str) -> UsageError:
-        return UsageError(
-            f"cannot identify the calls of {self._function.text}, because {cause}; put `cached` below that "
-            "decorator"
-        )
 
     def _bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Mapping[str, Any]:
-        if self._names is not None and len(args) <= len(self._names):
+        if self._names is not None and len(args) <= self._positional_max:
             named = dict(zip(self._names, args))  # noqa: B905  # a keyword argument doubles the cost of `zip`
             if not kwargs and len(args) == self._count:
                 return named
@@ -267,25 +252,24 @@ class CallKeys:
             else:
                 if not unused:
                     return named
-        if self._is_wrapped or self._supplied:  # the wrapper may supply the missing arguments
-            args, kwargs = self._complete(args, kwargs, self._inputs)
-            given = self._signature.bind_partial(*args, **kwargs)
-            given.apply_defaults()
-            if missing := [name for name in self._inputs if name not in given.arguments]:
-                raise self._supplied_error(
-                    f"this call omits {' and '.join(missing)}, which another decorator may supply"
-                )
-            return given.arguments
-        bound = self._signature.bind(*args, **kwargs)
+        if self._shifted and len(args) > self._positional_max:
+            raise UsageError(
+                f"cannot name the positional arguments of {self._function.text} from {self._shifted} "
+                "onwards, which another decorator supplies; pass them by keyword, or put `cached` below that "
+                "decorator"
+            )
+        bound = (self._signature.bind_partial if self._supplied else self._signature.bind)(*args, **kwargs)
         bound.apply_defaults()
+        if self._supplied and (missing := self._inputs.keys() - bound.arguments.keys()):
+            raise TypeError(f"missing a required argument: {min(missing)!r}")
         return bound.arguments
 
     def _complete(
-        self, args: tuple[Any, ...], kwargs: Mapping[str, Any], required: Collection[str]
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any]
     ) -> tuple[tuple[Any, ...], Mapping[str, Any]]:
-        """Add None for each missing argument that has no default and is not in ``required``."""
+        """Add None for each missing argument that has no default, and that the key omits."""
         for at, one in enumerate(self._signature.parameters.values()):
-            if one.name in required or one.default is not one.empty:
+            if one.name in self._in_key or one.name in self._supplied or one.default is not one.empty:
                 continue
             if one.kind is one.POSITIONAL_ONLY and at == len(args):
                 args = (*args, None)
@@ -298,7 +282,11 @@ class CallKeys:
         # A helper that is defined later may capture any name.
         is_complete = all(value is not UNASSIGNED for _, _, value in self._function.cells)
         for name in self._ignore:
-            if is_complete and name not in self._signature.parameters and name not in self._function.ignored:
+            if is_complete and name not in {
+                *self._signature.parameters,
+                *self._function.ignored,
+                *self._supplied,
+            }:
                 raise UsageError(
                     f"ignore lists {name!r}, but {self._function.text} has no such parameter or captured "
                     "variable"

@@ -1,12 +1,12 @@
-"""The errors for a function or a call that has no default key. Each suggestion is safe to paste.
+"""The errors for a function or a call that has no default key. Each suggestion is ready to paste.
 
-Only connections are ever left out of a suggestion, because any other object may identify a user or a tenant.
+Only connections are ever left out of a suggested key, because any other object may identify a tenant.
 """
 
 import inspect
 import json
 import types
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from pycluster.client.errors import UsageError
@@ -17,16 +17,24 @@ from pycluster.client.patterns.cache.passed_connections import (
     is_connection,
     is_connection_class,
 )
+from pycluster.client.patterns.cache.signatures import parameter_annotations, signature_of
 
 
-def check_default_key(function: FunctionName, signature: inspect.Signature, ignore: Sequence[str]) -> None:
-    """Raise UsageError if the results depend on an object that may differ between processes."""
-    parameters = signature.parameters
+def check_default_key(function: FunctionName, definition: Callable[..., Any], ignore: Sequence[str]) -> None:
+    """Raise UsageError if the results depend on an object that may change, or differ between processes."""
+    parameters = signature_of(definition).parameters
     receiver = next(iter(parameters), None)
-    keyed = [name for name in parameters if name not in ignore]
-    connections = [name for name in keyed if _is_annotated_as_connection(parameters[name])]
+    is_method = receiver in ("self", "cls") and receiver not in ignore
+    names = list(dict.fromkeys([*function.unrepresentable, *function.keyless]))
+    if not (is_method or names):
+        return
+    keyed, annotations = (
+        [name for name in parameters if name not in ignore],
+        parameter_annotations(definition),
+    )
+    connections = [name for name in keyed if _names_connection(annotations.get(name))]
     others = [name for name in keyed if name not in connections]
-    if receiver in ("self", "cls") and receiver not in ignore:
+    if is_method:
         # A subclass can inherit the method, and override what it calls.
         fields = ["self.__class__.__qualname__", "self.id"] if receiver == "self" else ["cls.__qualname__"]
         suggestion = _suggest_key(function, fields + others[1:], connections, uses_id=receiver == "self")
@@ -36,14 +44,26 @@ def check_default_key(function: FunctionName, signature: inspect.Signature, igno
             f"{function.text} is bound to an object and needs an explicit key template that identifies "
             "the object and has all parameters"
         )
-    if names := [*function.unrepresentable, *function.keyless]:
-        remedy = f"pass an explicit key{_suggest_key(function, others, connections, uses_id=False)}"
-        if all(is_connection(function.captured.get(name)) for name in names):
-            remedy = _suggest_ignore([*ignore, *(name.rpartition(".")[2] for name in names)])
-        raise UsageError(
-            f"{function.text} depends on {' and '.join(names)}, which cannot be part of a cache key and "
-            f"may differ between processes; {remedy}"
-        )
+    ignored = [*ignore, *(name.rpartition(".")[2] for name in names)]
+    remedy = (
+        f"pass an explicit key{_suggest_key(function, others, connections, uses_id=False)}. If the result "
+        f"never depends on {' and '.join(names)}, pass {_ignore_option(ignored)} instead"
+    )
+    if all(is_connection(function.captured.get(name)) for name in names):
+        remedy = _suggest_ignore(ignored)
+    raise UsageError(
+        f"{function.text.partition('[')[0]} depends on {' and '.join(names)}, which cannot be part of a "
+        f"cache key and may change or differ between processes; {remedy}"
+    )
+
+
+def rebound_error(function: FunctionName, variable: str) -> UsageError:
+    """Return the error for a call after a captured variable got another value."""
+    return UsageError(
+        f"the default key of {function.text.partition('[')[0]} has the previous value of {variable}, which "
+        f"was rebound; make {variable} a parameter, or pass {_ignore_option([*function.ignore, variable])} "
+        "if the result never depends on it"
+    )
 
 
 def argument_error(
@@ -82,8 +102,8 @@ def suggest_values(names: Sequence[str]) -> str:
     return f"pass a value for {' and '.join(names)}, or use a default such as None"
 
 
-def _is_annotated_as_connection(parameter: inspect.Parameter) -> bool:
-    classes = [kind for kind in annotated_classes(parameter.annotation) if kind is not types.NoneType]
+def _names_connection(annotation: Any) -> bool:
+    classes = [kind for kind in annotated_classes(annotation) if kind is not types.NoneType]
     return bool(classes) and all(map(is_connection_class, classes))
 
 
@@ -115,7 +135,7 @@ def _captured_fields(function: FunctionName, name: str) -> dict[str, str]:
     Only the user knows what identifies an object. Two Flask applications, for example, often have one name.
     """
     fields, undefined = dict[str, str](), [*function.unrepresentable, *function.keyless]
-    for variable, _, value in function.inputs():
+    for variable, _, value in function.cells:
         kind: type = type(value)
         if is_scalar(kind):
             fields[variable] = ""
@@ -139,6 +159,10 @@ def _captured_fields(function: FunctionName, name: str) -> dict[str, str]:
 
 def _suggest_ignore(names: Sequence[str]) -> str:
     return (
-        f"pass ignore={json.dumps(list(dict.fromkeys(names)), ensure_ascii=False)} if the result is the same "
-        "for every connection, and otherwise an explicit key template that identifies the connection's data"
+        f"pass {_ignore_option(names)} if the result is the same for every connection, and otherwise an "
+        "explicit key template that identifies the connection's data"
     )
+
+
+def _ignore_option(names: Sequence[str]) -> str:
+    return f"ignore={json.dumps(list(dict.fromkeys(names)), ensure_ascii=False)}"

@@ -4,10 +4,11 @@ import inspect
 import re
 import string
 import uuid
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
 from pycluster.client.errors import UsageError
+from pycluster.client.patterns.cache.signatures import parameter_annotations, signature_of
 
 _INTEGER: Final = "-?[0-9]+"
 _UUID: Final = "[0-9a-f-]{36}"
@@ -28,24 +29,21 @@ class KeyPattern:
 
     Args:
         template: The key template.
-        signature: The signature of the function.
+        function: The function, whose annotations the first check evaluates.
         registered: The patterns of the cache's functions, including those that are defined later.
     """
 
     def __init__(
-        self, template: str, signature: inspect.Signature, registered: Mapping[str, KeyPattern]
+        self, template: str, function: Callable[..., Any], registered: Mapping[str, KeyPattern]
     ) -> None:
-        self._template, self._registered, self._literal_length = template, registered, 0
-        possible = expected = ""
-        for literal, field, spec, conversion in string.Formatter().parse(template):
-            self._literal_length += len(literal)
-            possible += re.escape(literal)
-            expected += re.escape(literal)
-            if field is not None:
-                possible += ".*"
-                expected += ".*" if spec or conversion else _regex_of(signature.parameters.get(field))
+        self._template, self._function, self._registered = template, function, registered
+        self._parts = parts = list(string.Formatter().parse(template))
+        self._literal_length = sum(len(literal) for literal, *_ in parts)
+        possible = "".join(
+            re.escape(literal) + ("" if field is None else ".*") for literal, field, *_ in parts
+        )
         self._is_possible = re.compile(possible, re.DOTALL).fullmatch
-        self._is_expected = re.compile(expected, re.DOTALL).fullmatch
+        self._is_expected: Callable[[str], object] = self._compile_expected
 
     def covers(self, key: str) -> bool:
         """Return whether the function may have stored a result under ``key``."""
@@ -59,6 +57,22 @@ class KeyPattern:
                 "pass arguments of the annotated types, or give the functions distinct prefixes"
             )
 
+    def _compile_expected(self, key: str) -> object:
+        """Replace ``_is_expected`` with the match of the annotated types, and apply it to ``key``."""
+        parameters, annotations = (
+            signature_of(self._function).parameters,
+            parameter_annotations(self._function),
+        )
+        expected = ""
+        for literal, field, spec, conversion in self._parts:
+            expected += re.escape(literal)
+            if field is not None:
+                expected += (
+                    ".*" if spec or conversion else _regex_of(parameters.get(field), annotations.get(field))
+                )
+        self._is_expected = re.compile(expected, re.DOTALL).fullmatch
+        return self._is_expected(key)
+
     def _other_template(self, key: str) -> str | None:
         if not self._is_expected(key):
             for other in list(self._registered.values()):
@@ -67,11 +81,11 @@ class KeyPattern:
         return None
 
 
-def _regex_of(parameter: inspect.Parameter | None) -> str:
+def _regex_of(parameter: inspect.Parameter | None, annotation: Any) -> str:
     """Return a regular expression for the text of the arguments that fit a parameter's annotation."""
     if parameter is None or parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
         return ".*"
-    regex = next((regex for annotation, regex in _ANNOTATED if parameter.annotation == annotation), ".*")
+    regex = next((regex for known, regex in _ANNOTATED if annotation == known), ".*")
     return (
         regex if parameter.default is parameter.empty else f"(?:{regex}|{re.escape(str(parameter.default))})"
     )

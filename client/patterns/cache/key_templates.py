@@ -15,6 +15,7 @@ from pycluster.client.patterns.cache.arguments import (
     NoEncodingError,
     encode_argument,
     enum_repr,
+    has_encoding,
     is_scalar,
     qualified_name,
     shorten,
@@ -87,7 +88,7 @@ class KeyTemplate:
                 if ADDRESS_TEXT in text and _has_address(value):
                     raise UsageError(
                         f"key template {self._template!r} formats {{{field}}} as a memory address, which "
-                        f"different objects can share; {self._remedy(field, value, offers_str=False)}"
+                        f"different objects can share; {self._remedy(field, value)}"
                     )
             elif (kind := type(value)) is int or kind is uuid.UUID:
                 text = str(value)
@@ -111,7 +112,7 @@ class KeyTemplate:
         except NoEncodingError as exc:
             raise UsageError(
                 f"key template {self._template!r} cannot identify {{{field}}}, because {exc} has no exact "
-                f"encoding; {self._remedy(field, value, offers_str=ADDRESS_TEXT not in str(value))}"
+                f"encoding; {self._remedy(field, value)}"
             ) from None
         kind: type = type(value)
         if is_scalar(kind):
@@ -119,14 +120,14 @@ class KeyTemplate:
         readable = _repr_of_scalars(value)
         return shorten(text) if readable is None else escape_recent_characters(readable), text + marks
 
-    def _remedy(self, field: str, value: Any, *, offers_str: bool) -> str:
-        """Return the advice for a placeholder that cannot identify its value."""
+    def _remedy(self, field: str, value: Any) -> str:
+        """Return the advice for a placeholder that cannot identify its value. A ``str`` may omit data."""
         if is_connection(value):
             return "remove the placeholder if the result is the same for every connection"
         if field in self._defaults and value is self._defaults[field]:
             return suggest_values([field])
-        alternative = f", or use {{{field}!s}} if its str does" if offers_str else ""
-        return f"name the attributes that identify it{alternative}"
+        example = f", such as {{{field}.id}}" if has_encoding(getattr(value, "id", NotImplemented)) else ""
+        return f"name the attributes that identify it{example}"
 
     def _is_ambiguous(self, texts: list[str]) -> bool:
         """Tell apart calls such as ``("a:b", "c")`` and ``("a", "b:c")`` for the template ``"{x}:{y}"``.

@@ -1,10 +1,8 @@
 """Names a cached function in its default keys."""
 
 import _thread
-import annotationlib
 import contextlib
 import dataclasses
-import dis
 import functools
 import hashlib
 import inspect
@@ -18,7 +16,6 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.arguments import (
     PRIMITIVE_BASES,
     REPR_TYPES,
@@ -28,6 +25,8 @@ from pycluster.client.patterns.cache.arguments import (
     has_encoding,
     qualified_name,
 )
+from pycluster.client.patterns.cache.immutability import is_immutable
+from pycluster.client.patterns.cache.signatures import signature_of
 
 UNASSIGNED: Final = object()
 """Stands for the value of a captured variable that has none."""
@@ -54,9 +53,10 @@ class FunctionName:
         text: The name.
         unrepresentable: Bound values without a stable representation, such as a method's receiver. These
             require an explicit key.
-        captured: The closure variables that are not part of the name, and their values.
-        keyless: Those of them that are not part of the marks either, such as a connection.
-        ignored: The variables that ``ignore`` has excluded.
+        captured: The closure variables that are mutable or not part of the name, and their values.
+        keyless: Those of them that a default key does not accept, such as a list or a connection.
+        ignore: The option ``ignore``.
+        ignored: The variables that it has excluded.
         source: The file and line of the definition, to detect two functions of the same name in one file.
         module_identity: The module's globals and spec. One of them changes when the module is reloaded or a
             script is rerun, which redefines all its functions.
@@ -64,7 +64,6 @@ class FunctionName:
         wrappers: The names of those wrappers, outermost first.
         marks: The marks of the values in the name, the captured value objects, and the :func:`_script_mark`.
         cells: The captured variables, with their cells and their values.
-        assigned: The ``id`` of each cell that the function assigns itself, such as a call counter.
     """
 
     text: str
@@ -78,8 +77,7 @@ class FunctionName:
     wrappers: tuple[str, ...] = ()
     marks: str = ""
     cells: list[tuple[str, types.CellType, Any]] = attrs.field(factory=list, repr=False)
-    assigned: set[int] = attrs.field(factory=set)
-    _ignore: Collection[str] = ()
+    ignore: Collection[str] = ()
     _enclosing: tuple[Any, ...] = ()
 
     @classmethod
@@ -120,7 +118,8 @@ class FunctionName:
                 name.inner, name.wrappers = _unwrap_function(function)
                 defined = name.inner
                 for wrapper in _later_wrappers(function):
-                    name._mark_wrapper(wrapper)
+                    if type(wrapper) is types.FunctionType:  # wrapt's proxies are objects
+                        name._mark_wrapper(wrapper)
                 if defined is not function and not inspect.isfunction(defined):
                     below = cls.of(defined, ignore, name._enclosing)
                     name._merge(below)
@@ -135,17 +134,15 @@ class FunctionName:
             owner := getattr(function, "__self__", None), (types.ModuleType, type, type(None))
         ):
             name._add("self", owner)  # a method implemented in C
+        elif "<" in name.text:  # a local class, or a compiled closure, whose variables are hidden
+            name.unrepresentable.append(function.__name__)
         if state := _decorator_state(function):
             name._add_decorator(function, state)
         return name
 
-    def inputs(self) -> list[tuple[str, types.CellType, Any]]:
-        """Return the :attr:`cells` whose values come from other code than the function itself."""
-        return [one for one in self.cells if one[2] is UNASSIGNED or id(one[1]) not in self.assigned]
-
     def without_values(self, function: Callable[..., Any]) -> FunctionName:
         """Return a name with the same text, to which :meth:`add_marks` can add later values."""
-        return FunctionName(self.text, assigned={*self.assigned}, ignore=self._ignore, enclosing=(function,))
+        return FunctionName(self.text, ignore=self.ignore, enclosing=(function,))
 
     def add_marks(self, values: Mapping[str, Any]) -> None:
         """Add values to the marks only, because the text must stay the same in all releases."""
@@ -153,7 +150,7 @@ class FunctionName:
 
     def _name_of(self, values: Mapping[str, Any], *enclosing: Any) -> FunctionName:
         """Return a name that has these values in its marks, and no text."""
-        name = FunctionName("", ignore=self._ignore, enclosing=(*self._enclosing, *enclosing))
+        name = FunctionName("", ignore=self.ignore, enclosing=(*self._enclosing, *enclosing))
         for variable, value in values.items():
             name._add(variable, value, is_captured=True)
         name.text, name.marks = "", name.text + name.marks
@@ -169,17 +166,15 @@ class FunctionName:
     def _merge_variables(self, other: FunctionName) -> None:
         self.ignored |= other.ignored
         self.cells += other.cells
-        self.assigned |= other.assigned
 
     def _add_decorator(self, decorator: Any, state: Mapping[str, Any]) -> None:
         """Add the state of a decorator that is an object.
 
-        A top-level function is defined once, so its decorator may hold objects such as a lock. The registry
-        detects a second decorator around the same function.
+        A top-level function is defined once, so the decorators of its definition may hold any object.
         """
         own = self._name_of(state, decorator)
         own.marks = f"[{qualified_name(type(decorator))}{own.marks}]"
-        if "<" not in self.text:
+        if "<" not in self.text and not _later_wrappers(decorator):
             objects = [id(own.captured.get(name, decorator)) for name in own.keyless]
             self.wrappers = (str(objects), *self.wrappers) if objects else self.wrappers
             own.keyless, own.cells = [], []
@@ -189,55 +184,74 @@ class FunctionName:
         code = function.__code__
         if function.__name__ == "<lambda>":
             self.text += _code_digest(code)
-        assigned = {one.argval for one in dis.get_instructions(code) if one.opname == "STORE_DEREF"}
         for variable, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
             value, known = contents_of(cell), ([*self.keyless], [*self.unrepresentable], {**self.captured})
-            self._add(variable, [] if value is UNASSIGNED else value, is_captured=True)
+            self._add(variable, value, is_captured=True)
             if _is_decorator_setting(function, value):
                 self.keyless, self.unrepresentable, self.captured = known
-            if variable in assigned:
-                self.assigned.add(id(cell))
-            if variable not in self._ignore:
+            if variable not in self.ignore:
                 self.cells.append((variable, cell, value))
         wrapped = vars(function).get("__wrapped__")
         if package_of(function) == "pydantic":  # `validate_call` holds the function inside an object
             self.add_marks({"function": wrapped})
         inherited = getattr(wrapped, "__dict__", {})
         for attribute, value in vars(function).items():  # as in `wrapper.rate = rate`
-            if not attribute.startswith("__") and attribute not in inherited and has_encoding(value):
+            if attribute.startswith(("__", "_is_coroutine")) or attribute in inherited:
+                continue
+            if attribute in self.ignore:
+                self.ignored.add(attribute)
+            elif has_encoding(value):
                 self._mark(attribute, value)
+                if not _is_decorator_setting(function, value):
+                    self._require_immutable(attribute, value)
+            elif not _is_decorator_setting(function, value):
+                self.add_marks({attribute: value})
 
     def _mark_wrapper(self, wrapper: types.FunctionType) -> None:
         """Add a wrapper's captured values to the marks only, because the text must stay the same."""
         wrapped = vars(wrapper)["__wrapped__"]
         cells = zip(wrapper.__code__.co_freevars, wrapper.__closure__ or (), strict=True)
         aliases = [variable for variable, cell in cells if contents_of(cell) is wrapped]
-        own = FunctionName("", ignore=(*self._ignore, *aliases), enclosing=self._enclosing)
+        own = FunctionName("", ignore=(*self.ignore, *aliases), enclosing=self._enclosing)
         own._add_closure(wrapper)
         own.marks = "".join(own.text.partition("[")[1:]) + own.marks  # without the digest of a lambda
         own.keyless += own.unrepresentable
         self._merge(own)
 
     def _add(self, variable: str, value: Any, *, is_captured: bool = False) -> None:
-        """Add a value to the name. Empty collections are skipped, because they may be filled later."""
-        if variable in self._ignore:
+        """Add a value to the name."""
+        if variable in self.ignore:
             self.ignored.add(variable)
-        elif (isinstance(value, (list, dict, set)) and not value) or _is_inert(value):
+        elif value is UNASSIGNED or _is_inert(value):
             return
+        elif isinstance(value, (list, dict, set)) and not value:
+            self._require_immutable(variable, value)
         elif (encoding := self._encode(variable, value)) is not None:
             self.text += f"[{variable}={encoding[0]}]"
             self.marks += f"[{variable}={encoding[1]}]" if encoding[1] else ""
+            if not _is_function(value):
+                self._require_immutable(variable, value)
         elif not is_captured:
             self.unrepresentable.append(variable)
         else:
             self.captured[variable] = value
             self._mark(variable, value)
+            if has_encoding(value):
+                self._require_immutable(variable, value)
+
+    def _require_immutable(self, variable: str, value: Any) -> None:
+        if not is_immutable(value):
+            self.captured[variable] = value
+            self.keyless.append(variable)
 
     def _mark(self, variable: str, value: Any) -> None:
         """Add a value to the marks only, because the name must stay the same in all releases."""
         if isinstance(value, contextlib._GeneratorContextManagerBase):  # used as a decorator
             parts = {part: vars(value).get(part) for part in ("func", "args", "kwds")}
-            self.add_marks({f"{variable}.{part}": one for part, one in parts.items()})
+            own = self._name_of({f"{variable}.{part}": one for part, one in parts.items()})
+            if has_encoding(parts["kwds"]) and is_immutable(frozendict(parts["kwds"] or {})):
+                own.keyless = [one for one in own.keyless if one != f"{variable}.kwds"]  # a private copy
+            self._merge(own)
             return
         if type(value) is tuple and value and all(isinstance(one, type) for one in value):  # of exceptions
             self.add_marks({f"{variable}.{at}": one for at, one in enumerate(value)})
@@ -263,10 +277,10 @@ class FunctionName:
             return value.__name__, ""
         if isinstance(value, type):  # a class defined inside a function may differ on each call
             return None if "<" in value.__qualname__ else (qualified_name(value), "")
-        if callable(value) and (_has_name(value) or isinstance(value, functools.partial)):
+        if _is_function(value):
             if any(value is one for one in self._enclosing):  # a recursive closure
                 return qualified_name(value), ""
-            inner = FunctionName.of(value, self._ignore, self._enclosing)
+            inner = FunctionName.of(value, self.ignore, self._enclosing)
             if isinstance(value, types.FunctionType) and "<" in inner.text and value.__name__ != "<lambda>":
                 chain = itertools.pairwise((*self._enclosing, value))
                 is_wrapped = all(getattr(outer, "__wrapped__", None) is one for outer, one in chain)
@@ -286,16 +300,6 @@ class FunctionName:
         if fields is None or not has_encoding(state):
             return None
         return type(value).__qualname__ + fields[0], "".join(encode_argument(state))
-
-
-def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
-    """Return a function's signature, whose annotations may use undefined names. Raises UsageError."""
-    try:
-        return inspect.signature(
-            function, follow_wrapped=follow_wrapped, annotation_format=annotationlib.Format.FORWARDREF
-        )
-    except ValueError as exc:  # some functions implemented in C have no signature
-        raise UsageError(f"cannot inspect the signature of {function!r}: {exc}") from exc
 
 
 def contents_of(cell: types.CellType) -> Any:
@@ -326,8 +330,11 @@ def _decorator_state(function: Any) -> dict[str, Any]:
     if (wrapper := getattr(function, "_self_wrapper", None)) is not None:  # wrapt's proxy
         is_global = inspect.isfunction(wrapper) and "<" not in wrapper.__qualname__
         return {} if is_global else {"wrapper": wrapper}
-    if isinstance(function, type) or not inspect.isfunction(kind.__call__):
+    if isinstance(function, type):
         return {}
+    if not inspect.isfunction(kind.__call__):  # a compiled wrapper, such as Cython's, hides its state
+        is_opaque = hasattr(function, "__wrapped__") and package_of(kind) not in ("builtins", "functools")
+        return {"wrapper": object()} if is_opaque else {}
     if package_of(kind) == "pycluster":  # another cached function
         return {"receiver": bound[0]} if (bound := getattr(function, "_bound", ())) else {}
     state: Any = object.__getstate__(function) or {}
@@ -361,9 +368,9 @@ def _is_plain(value: Any) -> bool:
     return False
 
 
-def _has_name(value: Any) -> bool:
+def _is_function(value: Any) -> bool:
     try:
-        return hasattr(value, "__qualname__")
+        return callable(value) and (hasattr(value, "__qualname__") or isinstance(value, functools.partial))
     except RuntimeError:  # a context-local proxy outside its context, such as Flask's `current_app`
         return False
 
@@ -397,20 +404,19 @@ def _defaults(function: types.FunctionType) -> dict[str, Any]:
     return {name: one.default for name, one in parameters.items() if one.default is not one.empty}
 
 
-def _later_wrappers(function: Any) -> list[types.FunctionType]:
+def _later_wrappers(function: Any) -> list[Any]:
     """Return the wrappers that were put around a module's function after its definition.
 
     An application factory can create any number of them, each with its own captured values.
     """
     chain = [function]
-    while isinstance(chain[-1], types.FunctionType) and hasattr(chain[-1], "__wrapped__"):
+    while hasattr(chain[-1], "__wrapped__"):
         chain.append(chain[-1].__wrapped__)
     first, *attributes = function.__qualname__.split(".")
     defined = getattr(chain[-1], "__globals__", {}).get(first)
     for attribute in attributes:
         defined = getattr(defined, attribute, None)
-    later = next((chain[:at] for at, one in enumerate(chain) if one is defined), [])
-    return [one for one in later if type(one) is types.FunctionType]  # wrapt's proxies are objects
+    return next((chain[:at] for at, one in enumerate(chain) if one is defined), [])
 
 
 def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:

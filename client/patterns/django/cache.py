@@ -356,6 +356,7 @@ class ClusterCache(Backend):
         *,
         key: str | None = None,
         ignore: Sequence[str] = (),
+        supplied: Sequence[str] | None = None,
         tags: Sequence[str] = (),
         depends: Sequence[Rows] | DependencySource = (),
         **policy: Unpack[PolicySettings],
@@ -374,7 +375,7 @@ class ClusterCache(Backend):
 
         if not isinstance(tags, str) and self._key_pattern().is_incomplete:
             tags = (*tags, CLEAR_TAG)
-        return make_decorator(self, ttl, key, ignore, tags, depends, policy)
+        return make_decorator(self, ttl, key, ignore, supplied, tags, depends, policy)
 
     def invalidate(self, tag: str, *tags: str) -> None:
         """Invalidate all values that have any of these tags, in all versions. Costs one write per tag."""

@@ -19,8 +19,8 @@ from pycluster.client.patterns.cache.cached_function import (
 )
 from pycluster.client.patterns.cache.function_registry import FunctionRegistry
 from pycluster.client.patterns.cache.lookup import CacheRequest
-from pycluster.client.patterns.cache.naming import signature_of
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
+from pycluster.client.patterns.cache.signatures import signature_of
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.near_registry import drop_all_copies
@@ -35,6 +35,7 @@ def make_decorator[**P, R](
     ttl: Duration,
     key: str | None,
     ignore: Sequence[str],
+    supplied: Sequence[str] | None,
     tags: Sequence[str],
     depends: Sequence[Rows] | DependencySource,
     policy: PolicySettings,
@@ -55,7 +56,7 @@ def make_decorator[**P, R](
             raise _view_error(function)
         prefix, serializer = backend._values.tag_prefix, backend._cache_options["serializer"]
         site = CachedFunction(
-            function, key, tags, prefix, cache_policy, registry, serializer, None, depends, ignore
+            function, key, tags, prefix, cache_policy, registry, serializer, None, depends, ignore, supplied
         )
         return DjangoCached(backend, site, is_async)
 

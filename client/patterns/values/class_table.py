@@ -58,7 +58,7 @@ class ClassTable:
         return True
 
     def find(self, tag: str) -> type:
-        """Return the class with this tag, without importing anything. Raises OutdatedResultError."""
+        """Return the class with this tag, which never selects an import. Raises OutdatedResultError."""
         if tag in self._by_tag:
             return self._by_tag[tag]
         name = tag.partition(":")[2].rpartition(":")[0]

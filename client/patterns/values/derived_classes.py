@@ -1,14 +1,16 @@
 """Finds the classes of attributes that no annotation names, by reading the code that computes them.
 
 That code consists of a class's initializers, validators, default factories and cached properties, and the
-functions that these refer to. None of it runs, and nothing is imported.
+functions that these refer to. None of it runs, and only the ``lazy`` imports that it names are resolved.
 """
 
 import functools
+import sys
 import types
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from pycluster.client.patterns.values.annotations import attempt
 from pycluster.client.patterns.values.classes import AnnotatedClasses
 from pycluster.client.patterns.values.library_types import form_name
 from pycluster.client.patterns.values.methods import INITIALIZERS
@@ -111,12 +113,26 @@ def _function_references(function: types.FunctionType, owner: type) -> Iterator[
     names, scopes = set(_names_in(function.__code__)), [function.__globals__, *map(vars, owner.__mro__)]
     modules = set[int]()
     for scope in scopes:  # grows by the modules and classes that the code names
-        for one in [scope[name] for name in names if name in scope]:
+        for one in [
+            _resolved(scope, name) for name in names if name in scope or _is_lazy_submodule(scope, name)
+        ]:
             if type(one) is not types.ModuleType:
                 yield one
             if (type(one) is types.ModuleType or issubclass(type(one), type)) and id(one) not in modules:
                 modules.add(id(one))
                 scopes.append(vars(one))
+
+
+def _is_lazy_submodule(scope: Mapping[str, Any], name: str) -> bool:
+    return "__path__" in scope and f"{scope['__name__']}.{name}" in sys.lazy_modules
+
+
+def _resolved(scope: Mapping[str, Any], name: str) -> Any:
+    """Return a variable's value, as the code would get it, or None if its ``lazy`` import fails."""
+    if name not in scope:
+        return attempt(lambda: getattr(sys.modules[scope["__name__"]], name), None)
+    one = scope[name]
+    return attempt(one.resolve, None) if type(one) is types.LazyImportType else one
 
 
 def _names_in(code: types.CodeType) -> Iterator[str]:

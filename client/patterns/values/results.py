@@ -152,32 +152,37 @@ class FunctionResults:
     """Provides the codec of a decorated function. The first call evaluates the annotation.
 
     Attributes:
-        depends_on_receiver: Whether the codec depends on the class of the first argument, as with ``Self``.
         codec: The codec of all calls, once it is known.
-
-    Raises:
-        UsageError: the annotation requires a class that the serializer can never store.
     """
 
     def __init__(self, function: Callable[..., Any], serializer: Serializer, version: str | None) -> None:
-        if serializer.code[0] in _STATE_CODES:
-            for kind in AnnotatedClasses(return_type(function)).unsupported:
-                raise UsageError(
-                    f"{function} returns {qualified_name(kind)}, which {refusal_reason(kind)}; "
-                    f"{remedy_for(kind)}"
-                )
-        self.depends_on_receiver = depends_on_receiver(function)
+        self._function, self._serializer = function, serializer
         self.codec: ResultCodec | None = None
         self._codec_for = functools.lru_cache(maxsize=RECEIVER_CLASSES_MAX)(
             lambda receiver: ResultCodec(return_type(function, receiver), version)
         )
 
     def codec_for(self, args: tuple[Any, ...]) -> ResultCodec:
-        """Return the codec for a call with these positional arguments."""
+        """Return the codec for a call with these positional arguments. Raises UsageError."""
         if self.depends_on_receiver:
             return self._codec_for(receiver_class(args[0]) if args else None)
         self.codec = self._codec_for(None)
         return self.codec
+
+    @functools.cached_property
+    def depends_on_receiver(self) -> bool:
+        """Whether the codec depends on the class of the first argument, as with ``Self``.
+
+        Raises:
+            UsageError: the annotation requires a class that the serializer can never store.
+        """
+        if self._serializer.code[0] in _STATE_CODES:
+            for kind in AnnotatedClasses(return_type(self._function)).unsupported:
+                raise UsageError(
+                    f"{self._function} returns {qualified_name(kind)}, which {refusal_reason(kind)}; "
+                    f"{remedy_for(kind)}"
+                )
+        return depends_on_receiver(self._function)
 
 
 def codec_of_loader(loader: Callable[..., Any], version: str | None, *, many: bool = False) -> ResultCodec:

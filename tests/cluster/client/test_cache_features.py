@@ -29,7 +29,7 @@ def test_cache_hit_returns_an_instance_of_the_annotated_type(address: tuple[str,
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0) as near:
         cache, calls = Cache(cluster, near=near, prefix="typed:"), []
 
-        @cache.cached(ttl=60)
+        @cache.cached(ttl=60, ignore=["calls"])
         def user(number: int) -> User | None:
             calls.append(number)
             return User(number, [User(2, [])]) if number else None
@@ -223,7 +223,9 @@ def test_keep_callback_decides_whether_and_how_long_to_cache(address: tuple[str,
         cache, calls = Cache(cluster, prefix="keep:"), []
 
         @cache.cached(
-            ttl=60, keep=lambda answer: answer["state"] == "done" or (answer["state"] == "soon" and 5)
+            ttl=60,
+            ignore=["calls"],
+            keep=lambda answer: answer["state"] == "done" or (answer["state"] == "soon" and 5),
         )
         def job(state: str) -> dict[str, str]:
             calls.append(state)
@@ -240,7 +242,7 @@ def test_disabled_cache_needs_no_server() -> None:
     cluster = Cluster("127.0.0.1", 1)
     cache, calls = Cache(cluster, enabled=False), []
 
-    @cache.cached(ttl=60)
+    @cache.cached(ttl=60, ignore=["calls"])
     def price(number: int) -> int:
         calls.append(number)
         return number

@@ -70,7 +70,7 @@ def test_results_are_cached_per_argument_until_invalidated(address: tuple[str, i
         cache = Cache(cluster, prefix="store:", serializer=MSGPACK)
         calls = []
 
-        @cache.cached(ttl=60, tags=["user:{user}", "all"])
+        @cache.cached(ttl=60, ignore=["calls"], tags=["user:{user}", "all"])
         def profile(user: int, *, full: bool = False) -> tuple[int, bool] | None:
             """Return a user's profile."""
             calls.append(user)
@@ -107,7 +107,7 @@ def test_waiter_takes_over_the_load_when_the_loading_task_is_cancelled(
             results: list[list[int]] = []
             calls = 0
 
-            @cache.cached(ttl=60, ignore=["loading"])
+            @cache.cached(ttl=60, ignore=["calls", "loading"])
             async def numbers() -> list[int]:
                 nonlocal calls
                 calls += 1
@@ -171,7 +171,7 @@ def test_not_found_errors_are_cached_for_the_negative_ttl(address: tuple[str, in
     with Cluster(*address) as cluster:
         calls = []
 
-        @Cache(cluster).cached(ttl=60, absent_ttl=30, absent_errors=(NotFoundError,))
+        @Cache(cluster).cached(ttl=60, ignore=["calls"], absent_ttl=30, absent_errors=(NotFoundError,))
         def find(name: str) -> str:
             calls.append(name)
             raise NotFoundError(name)
@@ -189,7 +189,7 @@ def test_not_found_error_subclasses_are_cached_with_their_attributes(
     with Cluster(*address) as cluster:
         calls = []
 
-        @Cache(cluster).cached(ttl=60, absent_errors=[LookupError, HTTPException])
+        @Cache(cluster).cached(ttl=60, ignore=["calls"], absent_errors=[LookupError, HTTPException])
         def find(name: str) -> str:
             calls.append(name)
             raise HTTPException(status_code=404, detail=name) if name == "web" else KeyError((name, 1))

@@ -57,7 +57,7 @@ async def test_batch_has_a_variant_for_each_identifier(address: tuple[str, int])
 def test_django_function_ignores_an_argument_and_observes_dict_order(cache: ClusterCache) -> None:
     loads: list[object] = []
 
-    @cache.cached(60, ignore=["session"])
+    @cache.cached(60, ignore=["loads", "session"])
     def columns(session: object, row: dict[str, int]) -> list[str]:
         loads.append(session)
         return list(row)

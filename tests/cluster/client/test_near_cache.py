@@ -39,7 +39,7 @@ def test_cached_function_is_served_from_the_near_cache(address: tuple[str, int])
             cache = Cache(cluster, near=near)
             calls = []
 
-            @cache.cached(ttl=60, tags=["user:{user}"])
+            @cache.cached(ttl=60, ignore=["calls"], tags=["user:{user}"])
             def profile(user: int) -> list[int]:
                 calls.append(user)
                 return [user]
@@ -71,7 +71,7 @@ def test_list_and_tuple_arguments_share_a_key_but_not_a_result(
 
     with Cluster(*address) as cluster, NearCache(cluster, hot_reads=0, bound=600) as near:
         cache = Cache(cluster, prefix=f"kinds{len(tags)}:", near=near)
-        cached = cache.cached(ttl=600, tags=tags, early=0)(kind)
+        cached = cache.cached(ttl=600, ignore=["calls"], tags=tags, early=0)(kind)
         assert [cached(one) for one in ([1], [1], (1,), (1,))] == ["list", "list", "tuple", "tuple"]
         assert calls == ["list", "tuple"]
         assert cache.get(cached.key((1,)).removeprefix(cache.prefix)) == "tuple"

@@ -73,7 +73,7 @@ def ids_with_interruption(interrupt: Callable[[], object]) -> Callable[[], Itera
 def test_ruled_out_id_calls_no_loader_and_stores_nothing(shop: Shop) -> None:
     calls = []
 
-    @shop.cache.cached(ttl=60, guard=shop.guard.for_id("{user_id}"))
+    @shop.cache.cached(ttl=60, ignore=["calls"], guard=shop.guard.for_id("{user_id}"))
     def name(user_id: int) -> str | None:
         calls.append(user_id)
         return f"user {user_id}"

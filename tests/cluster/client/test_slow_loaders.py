@@ -35,7 +35,7 @@ def test_result_is_cached_even_if_loading_exceeds_load_timeout(address: tuple[st
     with Cluster(*address) as cluster:
         calls = []
 
-        @Cache(cluster).cached(ttl=60, load_timeout=0.05)
+        @Cache(cluster).cached(ttl=60, ignore=["calls"], load_timeout=0.05)
         def report() -> str:
             calls.append(1)
             time.sleep(0.15)
@@ -57,7 +57,7 @@ def test_async_result_is_cached_even_if_loading_exceeds_load_timeout(
         async with AsyncCluster(*address) as cluster:
             calls = []
 
-            @AsyncCache(cluster, prefix=backend).cached(ttl=60, load_timeout=0.2)
+            @AsyncCache(cluster, prefix=backend).cached(ttl=60, ignore=["calls"], load_timeout=0.2)
             async def report() -> str:
                 calls.append(1)
                 await anyio.sleep(0.25)

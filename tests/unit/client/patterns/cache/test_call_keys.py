@@ -269,7 +269,7 @@ def test_types_that_share_a_key_have_different_variants(values: tuple[Any, ...])
 
 
 def test_bound_values_are_part_of_the_variant() -> None:
-    first, second = (CallKeys(functools.partial(product, one), None, ()) for one in ([1], (1,)))  # type: ignore[arg-type]
+    first, second = (CallKeys(functools.partial(page, one), None, ()) for one in (Point(1, 2), (1, 2)))
     assert first.key((), {}) == second.key((), {})
     assert first.identify((), {}) != second.identify((), {})
 
@@ -287,7 +287,7 @@ def test_order_of_a_dict_changes_the_variant_but_not_the_key() -> None:
 
 def test_template_refuses_an_object_unless_the_user_chooses_its_str() -> None:
     error = ValueError("a")
-    with pytest.raises(UsageError, match=r"use \{user!s\}"):
+    with pytest.raises(UsageError, match=r"name the attributes that identify it$"):
         CallKeys(page, "page:{user}", ()).key((error,), {})
     keys = CallKeys(page, "page:{user!s}", ["tag:{user}"])
     assert (keys.key((error,), {}), keys.tags((error,), {})) == ("page:a", ("tag:a",))

@@ -5,6 +5,7 @@ import itertools
 import sqlite3
 from typing import Annotated, Any
 
+import numpy
 import pytest
 from fastapi import Depends, Query
 from flask import Flask, current_app
@@ -23,7 +24,7 @@ def orders(session: Any, user: Any, page: int = 1) -> None: ...
 
 def error_of(function: Any, template: str | None, *args: Any) -> str:
     with pytest.raises(UsageError) as raised:
-        CallKeys(function, template, ()).identify(args, {})
+        CallKeys(function, template, (), supplied=[]).identify(args, {})
     return str(raised.value)
 
 
@@ -34,7 +35,7 @@ def test_default_without_an_encoding_matters_only_when_it_is_used() -> None:
         return functools.wraps(function)(lambda *args, **kwargs: function(*args, **kwargs))
 
     for function in (route, traced(route), traced(traced(route))):
-        assert CallKeys(function, None, ()).key((), {"tenant": 7, "page": 2}).endswith(":7,2")
+        assert CallKeys(function, None, (), supplied=[]).key((), {"tenant": 7, "page": 2}).endswith(":7,2")
         assert error_of(function, None, 7).endswith("pass a value for page, or use a default such as None")
 
 
@@ -47,12 +48,14 @@ def test_ignore_is_suggested_only_for_connections() -> None:
     assert "ignore" not in identified + unidentified
 
 
-def test_ignore_is_suggested_only_for_captured_connections() -> None:
+def test_ignore_is_suggested_first_only_for_captured_connections() -> None:
     def capturing(source: Any) -> Any:
         return lambda: source
 
-    assert 'ignore=["source"]' in error_of(capturing(Session()), None)
-    assert "ignore=" not in error_of(capturing(Client()), None)
+    assert '; pass ignore=["source"]' in error_of(capturing(Session()), None)
+    first, _, second = error_of(capturing(Client()), None).partition(". If ")
+    assert "ignore=" not in first
+    assert second == 'the result never depends on source, pass ignore=["source"] instead'
 
 
 def test_key_that_is_suggested_for_a_method_omits_its_connections() -> None:
@@ -66,10 +69,11 @@ def test_key_that_is_suggested_for_a_method_omits_its_connections() -> None:
     assert key.endswith("Repository:1:2")
 
 
-def test_str_with_a_memory_address_is_not_suggested() -> None:
+def test_str_is_not_suggested() -> None:
     for template in ("{session}", "{session!s}"):
         assert "remove the placeholder" in error_of(orders, template, Session(), 7)
-    assert "!s" not in error_of(orders, "{user}", None, Client())
+    assert error_of(orders, "{user}", None, Client()).endswith("identify it, such as {user.id}")
+    assert "!s" not in error_of(orders, "{user}", None, numpy.array([None] * 2_000))
 
 
 def test_template_asks_for_a_value_instead_of_the_str_of_a_default() -> None:

@@ -5,11 +5,15 @@ import dataclasses
 import functools
 import importlib
 import logging
+import operator
 import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import numpy
+import pandas
+import polars
 import pydantic
 import pytest
 import wrapt
@@ -162,7 +166,7 @@ def test_captured_value_object_is_part_of_the_variant() -> None:
     assert one[0] == other[0]
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(frozen=True)
 class Settings:
     factor: int
 
@@ -176,15 +180,15 @@ def test_captured_dataclasses_are_distinguished_by_their_fields() -> None:
 
 
 def test_captured_state_outside_the_name_is_part_of_the_variant() -> None:
-    @dataclasses.dataclass(eq=False)
+    @dataclasses.dataclass(eq=False, frozen=True)
     class Scaler:
         factor: dataclasses.InitVar[Any]
 
         def __post_init__(self, factor: Any) -> None:
-            self.hidden = factor
+            object.__setattr__(self, "hidden", factor)
 
     def by_attribute(factor: Any) -> Any:
-        scaler = Scaler(factor)
+        scaler: Any = Scaler(factor)
         return lambda number: scaler.hidden * number
 
     def by_default(factor: Any) -> Any:
@@ -244,19 +248,19 @@ def multiplied(factor: int) -> Callable[[Callable[[int], int]], Any]:
 def test_same_function_with_different_decorators_needs_an_explicit_key() -> None:
     """`functools.wraps` gives each wrapper the same name, so they would share results."""
     fresh = Cache(Cluster())
-    twice: Any = fresh.cached(ttl=1)(multiplied(2)(double))
+    twice: Any = fresh.cached(ttl=1, supplied=[])(multiplied(2)(double))
     assert twice.key(1) == f"{__name__}.double:1"
-    fresh.cached(ttl=1)(multiplied(2)(double))
+    fresh.cached(ttl=1, supplied=[])(multiplied(2)(double))
     for other in (multiplied(3)(double), double):
         with pytest.raises(UsageError, match="differ in their decorators; give each an explicit key"):
-            fresh.cached(ttl=1)(other)
-    fresh.cached(ttl=1)(multiplied(3)(triple))
-    fresh.cached(ttl=1, key="three:{number}")(multiplied(3)(double))
+            fresh.cached(ttl=1, supplied=[])(other)
+    fresh.cached(ttl=1, supplied=[])(multiplied(3)(triple))
+    fresh.cached(ttl=1, key="three:{number}", supplied=[])(multiplied(3)(double))
 
 
 def test_wrapper_that_a_factory_puts_around_a_top_level_function_counts_as_a_closure() -> None:
     def identify(factor: Any) -> tuple[str, bytes]:
-        return CallKeys(multiplied(factor)(double), None, ()).identify((1,), {})
+        return CallKeys(multiplied(factor)(double), None, (), supplied=[]).identify((1,), {})
 
     one, same, other = map(identify, (2, 2, 3))
     assert one == same != other
@@ -266,20 +270,23 @@ def test_wrapper_that_a_factory_puts_around_a_top_level_function_counts_as_a_clo
 
 
 def test_attribute_of_a_wrapper_is_part_of_the_variant() -> None:
-    def identify(rate: int) -> tuple[str, bytes]:
+    def identify(rate: Any) -> tuple[str, bytes]:
         wrapper: Any = multiplied(1)(lambda number: number)
         wrapper.rate = rate
-        return CallKeys(wrapper, None, ()).identify((1,), {})
+        return CallKeys(wrapper, None, (), supplied=[]).identify((1,), {})
 
     assert identify(1) == identify(1) != identify(2)
+    for rate in ([], SHOP):
+        with pytest.raises(UsageError, match="depends on rate,"):
+            identify(rate)
 
 
 def test_factory_may_use_common_decorators_and_equal_settings() -> None:
     fresh, lock, errors = Cache(Cluster()), threading.Lock(), (OSError, KeyError)
 
     def make(settings: Limits, label: str) -> Any:
-        @fresh.cached(1)
-        @labelled(label)
+        @fresh.cached(1, supplied=[])
+        @labelled(label=label)
         @pydantic.validate_call
         def price(number: int) -> Any:
             with lock, contextlib.suppress(*errors):
@@ -294,7 +301,7 @@ def test_factory_may_use_common_decorators_and_equal_settings() -> None:
         assert one != identity(make(Limits(rate=rate), label))
 
 
-class Limits(pydantic.BaseModel):
+class Limits(pydantic.BaseModel, frozen=True):
     rate: int
 
 
@@ -376,7 +383,7 @@ def test_object_that_is_assigned_after_decoration_needs_a_key_or_ignore() -> Non
         assert identity(with_late_helper(SHOP, **options)) == identity(with_late_helper(Shop(), **options))
 
 
-def test_reassigned_variable_changes_the_variant_unless_the_function_assigns_it() -> None:
+def test_call_after_a_variable_was_rebound_raises_unless_it_is_ignored() -> None:
     rate, calls = 1, 0
 
     def price(number: int) -> int:
@@ -384,42 +391,70 @@ def test_reassigned_variable_changes_the_variant_unless_the_function_assigns_it(
         calls += 1
         return number * rate
 
-    cached = Cache(Cluster()).cached(1)(price)
-    first = identity(cached)
+    cached, ignoring = (Cache(Cluster()).cached(1, ignore=names)(price) for names in ([], ["calls"]))
+    first = identity(ignoring)
     price(1)
-    assert identity(cached) == first
+    assert identity(ignoring) == first
+    with pytest.raises(UsageError, match=r'calls, which was rebound; .* ignore=\["calls"\]'):
+        cached(1)
     rate = 2
-    assert identity(cached) != first
-    assert identity(cached)[0] == first[0]
+    with pytest.raises(UsageError, match=r'rate, which was rebound; .* ignore=\["calls", "rate"\]'):
+        ignoring(1)
+
+
+def test_variable_that_was_assigned_after_decoration_may_not_be_rebound() -> None:
+    cached = Cache(Cluster()).cached(1)(lambda number: number * rate)
     rate = 1
-    assert identity(cached) == first
+    identity(cached)
+    rate = 2
+    with pytest.raises(UsageError, match="rate, which was rebound"):
+        cached(1)
 
 
-def with_late_settings(initial: dict[str, Any], later: dict[str, Any]) -> tuple[Any, dict[str, Any]]:
-    settings = dict(initial)
-
-    @Cache(Cluster()).cached(1)
-    def price(number: int) -> Any:
-        return number * settings["rate"]
-
-    settings.update(later)
-    return price, settings
+def capturing(value: Any) -> Callable[[int], Any]:
+    return lambda number: value
 
 
-@pytest.mark.parametrize("initial", [{}, {"rate": 0}])
-def test_contents_that_a_collection_gains_before_the_first_call_are_part_of_the_variant(initial: Any) -> None:
-    one, same, other = (identity(with_late_settings(initial, {"rate": rate})[0]) for rate in (1, 1, 2))
-    assert one == same != other
-    assert one[0] == other[0]
-    with pytest.raises(UsageError, match="depends on settings"):
-        identity(with_late_settings(initial, {"rate": SHOP})[0])
+@pytest.mark.parametrize(
+    "value",
+    [
+        *([], {}, set(), {"rate": 1}, bytearray(), ([],), frozendict(a=[]), Settings([])),  # type: ignore[arg-type]
+        *(dataclasses.make_dataclass("Open", ["rate"])(1), pydantic.create_model("Open")()),
+        *(numpy.zeros(1), pandas.DataFrame({"a": [1]}), polars.Series([1])),
+        *(capturing([]), functools.partial(scaled, [1]), {"rate": 1}.get),  # type: ignore[arg-type]
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_captured_mutable_value_needs_a_key_or_ignore(value: Any) -> None:
+    with pytest.raises(UsageError, match=r"depends on value.* key=f.* ignore=\["):
+        CallKeys(capturing(value), None, ())
+    with pytest.raises(UsageError, match=r"depends on tax\.rate"):
+        with_late_helper(value)(1)
+    assert CallKeys(capturing(value), None, (), ignore=["value"]).key((1,), {}).endswith(":1")
+    assert CallKeys(capturing(value), "k:{number}", ()).key((1,), {}) == "k:1"
 
 
-def test_captured_collection_may_change_after_the_first_call() -> None:
-    price, settings = with_late_settings({}, {"rate": 1})
-    first = identity(price)
-    settings["calls"] = 1
-    assert identity(price) == first
+@pytest.mark.parametrize(
+    "value",
+    [
+        *((), frozenset("a"), frozendict(a=(1,)), Path("a"), Settings(1), Limits(rate=1), numpy.int8(1)),
+        *(pandas.Timestamp(0), pydantic.HttpUrl("https://example.org"), pydantic.SecretStr("a")),
+        *(functools, Shop, double, len, capturing(1), functools.cache(double), threading.Lock()),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_default_key_accepts_a_captured_constant(value: Any) -> None:
+    assert CallKeys(capturing(value), None, ()).key((1,), {}).endswith(":1")
+
+
+def test_compiled_closure_needs_a_key() -> None:
+    class Compiled(staticmethod[..., Any]):
+        """Has a ``__call__`` in C, as Cython's functions do."""
+
+    closure = operator.itemgetter(1)
+    for function in (closure, Compiled(capturing(1))):
+        with pytest.raises(UsageError, match="depends on value"):
+            CallKeys(capturing(function), None, ())
 
 
 class Scale:
@@ -441,15 +476,20 @@ def test_state_of_a_decorator_object_is_part_of_the_variant(scale: Any) -> None:
         return number
 
     for function in (double, nested):
-        one, same, other = (identity(Cache(Cluster()).cached(1)(scale(function, n))) for n in (1, 1, 2))
+        one, same, other = (
+            identity(Cache(Cluster()).cached(1, supplied=[])(scale(function, n))) for n in (1, 1, 2)
+        )
         assert one == same != other
         assert one[0] == other[0]
-    with pytest.raises(UsageError, match=r"depends on \S*factor,"):
-        Cache(Cluster()).cached(1)(scale(nested, SHOP))
-    fresh = Cache(Cluster())
-    fresh.cached(1)(scale(double, SHOP))
-    with pytest.raises(UsageError, match="differ in their decorators"):
-        fresh.cached(1)(scale(double, Shop()))
+        for factor in (SHOP, []):
+            with pytest.raises(UsageError, match=r"depends on \S*factor,"):
+                Cache(Cluster()).cached(1, supplied=[])(scale(function, factor))
+
+
+def test_decorator_in_the_definition_of_a_top_level_function_may_hold_any_object() -> None:
+    names: dict[str, Any] = {"__name__": "app", "cache": cache, "scale": functools.partial(Scale, factor=[])}
+    exec("@cache.cached(1, supplied=[])\n@scale\ndef load(number): ...", names)
+    assert names["load"].key(1) == "app.load:1"
 
 
 def test_tracer_of_a_decorator_is_not_part_of_the_key() -> None:

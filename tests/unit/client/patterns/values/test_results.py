@@ -351,13 +351,13 @@ def test_get_keeps_the_extension_types_of_msgpack() -> None:
     assert ValueCodec(Codec(MSGPACK)).decode(entry) == (DAY, {1}, MOMENT, [{"day": DAY}])
 
 
-def test_unsupported_return_type_is_rejected_at_decoration() -> None:
+def test_unsupported_return_type_is_rejected_by_the_first_call() -> None:
     for hint in (list[Response], Page[Response], pydantic.SecretStr):
         with pytest.raises(
             UsageError, match=r'returns \S+(Response|SecretStr), which .*serializer to "pickle"'
         ):
-            Cache(Cluster()).cached(ttl=1)(returning(hint))
-    assert Cache(Cluster(), serializer=PICKLE).cached(ttl=1)(returning(Response))
+            Cache(Cluster()).cached(ttl=1)(returning(hint))()
+    assert Cache(Cluster(), serializer=PICKLE).cached(ttl=1)(returning(Response))._site.results.codec_for(())
 
 
 @pytest.mark.parametrize(
