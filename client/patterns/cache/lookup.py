@@ -2,7 +2,6 @@
 
 import functools
 import logging
-import shlex
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Literal, get_args
 
@@ -25,8 +24,6 @@ from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import OutdatedResultError, PatternError, UnreadableValueError
 from pycluster.client.patterns.freshness import schemas
-from pycluster.client.patterns.freshness.checks import plan_checks, plan_key_checks
-from pycluster.client.patterns.freshness.listing import EMPTY_LISTING, decode_listing, listing_in
 from pycluster.client.patterns.freshness.loads import key_text, running_loads
 from pycluster.client.patterns.freshness.recording import pass_outwards
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource
@@ -45,12 +42,10 @@ from pycluster.client.patterns.values.envelope import (
     FLAG_MULTIPART,
     FLAG_UNCONFIRMED,
     FLAG_UNWRITTEN,
-    HEADER_BYTES,
     Entry,
     LoadLock,
     parse_envelope,
     parse_if_tagged,
-    stored_tags,
 )
 from pycluster.client.patterns.values.results import UNANNOTATED, ResultCodec
 from pycluster.client.patterns.values.values import ValueCodec
@@ -66,10 +61,7 @@ type CacheOutage = Literal["allow", "raise"]
 
 EARLY_REFRESH_FACTOR: Final = 5
 """Nearly all early refreshes happen within this multiple of the load duration before expiry."""
-LISTINGS_MAX: Final = 10_000
-"""How many keys' automatic dependencies a cache remembers. A hit of another key takes two round trips."""
-REMEMBERED_LISTING_BYTES_MAX: Final = 1_024
-_FLAGS_WITH_MORE_READS: Final = FLAG_MULTIPART | FLAG_UNWRITTEN
+FLAGS_WITH_MORE_READS: Final = FLAG_MULTIPART | FLAG_UNWRITTEN
 
 
 @attrs.define(eq=False)
@@ -211,6 +203,9 @@ class Lookup:
         now_ms: Returns the Unix time.
         monotonic_ms: The monotonic clock.
         outage: Whether a failed read bypasses the cache or raises its error.
+
+    Attributes:
+        listings: The automatic dependencies of recently used keys.
     """
 
     def __init__(
@@ -228,12 +223,17 @@ class Lookup:
         self.values, self._breaker, self.may_bypass = values, breaker, outage == "allow"
         self._now_ms, self.monotonic_ms = now_ms, monotonic_ms
         self.grants = LockGrants(monotonic_ms)
-        self._listings: dict[str, bytes] = {}
+        self.listings: dict[str, bytes] = {}
 
     @property
     def budget(self) -> RetryBudget | None:
         """The fail-fast limits for commands, or None if the loader is no substitute for a failed read."""
         return self._breaker.budget if self.may_bypass else None
+
+    @property
+    def has_outage(self) -> bool:
+        """Whether some shard is known to be unavailable."""
+        return self._breaker.is_open
 
     def near_cache_decoder(self, request: CacheRequest) -> Decode:
         """Return the function with which a near cache decodes the value from its key and its tag keys."""
@@ -256,117 +256,24 @@ class Lookup:
 
         return decode
 
-    def _with_checks(self, request: CacheRequest) -> Steps[CacheRequest]:
-        """Return the request with the checks of its dependencies, or unchanged if they cannot be checked."""
-        for tracker in request.databases:
-            if not tracker.is_poll_due():
-                continue
-            if not (yield from self._is_available(tracker.keys.subscription)):
-                return request
-            try:
-                yield from tracker.poll()
-            except ClusterError as exc:
-                self.handle_read_error(exc, tracker.keys.subscription)
-                return request
-        if request.source is not None:
-            last = request.checked
-            is_known = last is not None and not last.is_superseded
-            listing = (
-                last.tags.listing if last and is_known else self._listings.get(request.key, EMPTY_LISTING)
-            )
-            listed = self._with_listing(request, listing)
-            request.checked = listed if listed.tags.checks else None
-            return listed
-        if any(map(schemas.is_ambiguous, request.dependencies)):
-            return (yield from self._with_resolved_checks(request))
-        last, tags = request.checked, request.tags
-        checks = plan_checks(request.dependencies, () if last is None else last.tags.checks)
-        if not checks:
-            return request
-        request.checked = checked = CacheRequest(
-            request.key,
-            Tags(tags.prefix, tags.names, tags.variant, checks),
-            request.policy,
-            request.results,
-            dependencies=request.dependencies,
-            databases=request.databases,
-            command=None if last is None else last.command,
-            key_arguments=request.key_arguments,
-            loader_name=request.loader_name,
-            counts=request.counts,
-        )
-        return checked
-
-    def _with_listing(self, request: CacheRequest, listing: bytes) -> CacheRequest:
-        """Return the request with the checks of a listing. Without a follower, the copy has no listing."""
-        (tracker,), tags = request.databases, request.tags
-        if (subscription := tracker.subscription) is None:
-            name = shlex.quote(tracker.keys.name)
-            tracker.warn_once(
-                "bypassing the cache, because no follower has this name; use a name that `pycluster status` "
-                f"lists, or run `pycluster follow DSN --name {name} --schema public`"
-            )
-            checks, listing = tags.checks[:0], b""
-        else:
-            checks = plan_key_checks(tracker, subscription, decode_listing(subscription, listing))
-        return CacheRequest(
-            request.key,
-            Tags(tags.prefix, tags.names, tags.variant, checks, listing),
-            request.policy,
-            request.results,
-            databases=request.databases,
-            source=request.source,
-            key_arguments=request.key_arguments,
-            loader_name=request.loader_name,
-            counts=request.counts,
-        )
-
-    def _remember_listing(self, request: CacheRequest, listing: bytes) -> None:
-        """Let later calls read a value and its automatic dependencies in one round trip."""
-        if listing == request.tags.listing:
-            return
-        request.is_superseded = True
-        if len(self._listings) >= LISTINGS_MAX:
-            self._listings.clear()
-        if len(listing) <= REMEMBERED_LISTING_BYTES_MAX:
-            self._listings[request.key] = listing
-
-    def _with_resolved_checks(self, request: CacheRequest) -> Steps[CacheRequest]:
-        """Like :meth:`_with_checks`, for the tables that the value's last loader has read."""
-        request.checked, tags = None, request.tags
-        if not (yield from self._is_available(request.key)):
-            return request
-        try:
-            resolution = yield from schemas.read_resolution(request.key)
-        except ClusterError as exc:
-            self.handle_read_error(exc, request.key)
-            return request
-        is_unknown = not resolution and any(map(schemas.has_no_default, request.dependencies))
-        checks = () if is_unknown else plan_checks(list(schemas.resolve(request.dependencies, resolution)))
-        return attrs.evolve(request, tags=attrs.evolve(tags, checks=checks), resolution=resolution)
-
-    def try_read(
+    def read_plain(
         self, request: CacheRequest, locking: bool = False, first: KeyRead | None = None
     ) -> Steps[ReadResult | None]:
-        """Read the key. Return None if the cluster is unavailable, or the dependencies cannot be checked.
+        """Read a key without dependencies. Return None if the cluster is unavailable.
 
         With ``locking``, a server that supports GETORLOCK stores a load lock if the key is missing.
         With ``first``, the commands have already been sent.
         """
-        if request.databases:
-            if not request.tags.checks and not request.tags.listing:
-                return None
-            locking = False  # the same round trip may show that the cache must be bypassed
         must_check = first is None and self._breaker.is_open
-        if must_check and not (yield from self._is_available(request.key, request.tags.read_commands)):
+        if must_check and not (yield from self.is_available(request.key, request.tags.read_commands)):
             return None
         try:
-            return (yield from self._read(request, locking, first=first))
+            return (yield from self._read(request, locking, first))
         except ClusterError as exc:
             self.handle_read_error(exc, request.key)
             return None
 
-    def _is_available(self, key: str, tags: Sequence[Request[Any]] = ()) -> Steps[bool]:
+    def is_available(self, key: str, tags: Sequence[Request[Any]] = ()) -> Steps[bool]:
         """Return whether to read ``key``, or to bypass the cache because its shard or a tag's is down."""
         for one in (key, *(read.key or key for read in tags)) if self._breaker.is_open else ():
             if not (yield from is_available(self._breaker, one)):
@@ -380,7 +287,7 @@ class Lookup:
         return KeyRead(request, None, ("GET", request.key), started_at)
 
     def _read(
-        self, request: CacheRequest, locking: bool, may_wait: bool = True, first: KeyRead | None = None
+        self, request: CacheRequest, locking: bool, first: KeyRead | None = None
     ) -> Steps[ReadResult | None]:
         """Read the key. Return None if the cache must not write to it."""
         read = first or self._plan_read(request, locking)
@@ -388,7 +295,7 @@ class Lookup:
         try:
             if first is not None:
                 raw, versions = first.raw, first.versions
-            elif tags.read_commands or tags.listing:
+            elif tags.read_commands:
                 raw, *versions = yield SendAll([read.command(), *tags.read_commands])
             else:
                 raw, versions = (yield Send(read.command())), ()
@@ -409,24 +316,10 @@ class Lookup:
             if type(raw) is int or raw == lock:  # `raw == lock` if the command was retried after a lost reply
                 return ReadResult(lock, load_lock=LoadLock.from_bytes(lock), is_granted=True)
             self.grants.withdraw_lock(lock)
-        if tags.listing and raw and not (tag_versions and raw.startswith(tag_versions, HEADER_BYTES)):
-            listing = listing_in(stored_tags(raw))
-            if listing and listing != tags.listing:
-                self._remember_listing(request, listing)
-                request = self._with_listing(request, listing)
-                if not (tags := request.tags).checks:
-                    return ReadResult(raw)
-                versions = yield SendAll(tags.read_commands)
-                tag_versions = tags.encode_versions(versions)
-        if tag_versions is None and (stale := tags.stale_leases(versions)):
-            for check, lease in stale:
-                if not (may_wait and (yield from check.catch_up(lease))):
-                    return None
-            return (yield from self._read(request, locking, may_wait=False))
         entry = None if raw is None else parse_if_tagged(raw, tag_versions)
-        if entry is not None and not entry.flags & _FLAGS_WITH_MORE_READS:
+        if entry is not None and not entry.flags & FLAGS_WITH_MORE_READS:
             return ReadResult(raw, entry)
-        return (yield from self._parse_stored_value(request, raw, tag_versions))
+        return (yield from self.parse_stored_value(request, raw, tag_versions))
 
     def read_many(self, request: Sequence[CacheRequest]) -> Steps[list[ReadResult | None]]:
         """Read several keys with the same tags, any variants and no dependencies in one round trip."""
@@ -443,13 +336,13 @@ class Lookup:
                 continue
             tag_versions = None if common is None else one.tags.variant + common
             entry = None if raw is None else parse_if_tagged(raw, tag_versions)
-            if entry is not None and not entry.flags & _FLAGS_WITH_MORE_READS:
+            if entry is not None and not entry.flags & FLAGS_WITH_MORE_READS:
                 seen.append(ReadResult(raw, entry))
             else:
-                seen.append((yield from self._parse_stored_value(one, raw, tag_versions)))
+                seen.append((yield from self.parse_stored_value(one, raw, tag_versions)))
         return seen
 
-    def _parse_stored_value(
+    def parse_stored_value(
         self, request: CacheRequest, raw: bytes | None, tag_versions: bytes | None
     ) -> Steps[ReadResult | None]:
         """Interpret the bytes ``raw`` stored under the key. See :meth:`_read`."""

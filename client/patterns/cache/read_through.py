@@ -14,7 +14,7 @@ from pycluster.client.errors import ClusterError
 from pycluster.client.forks import track_forks
 from pycluster.client.key_names import describe_key
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.cache import holders, shared_reads
+from pycluster.client.patterns.cache import dependent_loads, dependent_reads, holders, shared_reads
 from pycluster.client.patterns.cache.counts import CacheCounters, CounterName, export_function_totals
 from pycluster.client.patterns.cache.failures import encode_failure
 from pycluster.client.patterns.cache.load_and_store import LoadAndStore
@@ -26,7 +26,6 @@ from pycluster.client.patterns.cache.load_locks import (
     wakeup_key,
 )
 from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, KeyRead, ReadResult, Result
-from pycluster.client.patterns.cache.passed_connections import are_unfollowed
 from pycluster.client.patterns.cache.patience import Patience
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.refresh import run_refresh
@@ -39,16 +38,12 @@ from pycluster.client.patterns.cache.single_flight import (
     LoadOutcome,
 )
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
-from pycluster.client.patterns.freshness.checks import are_current, is_in_transaction
 from pycluster.client.patterns.freshness.loads import (
-    Load,
     process_loads,
     running_loads,
     warn_about_unfollowed_input,
 )
 from pycluster.client.patterns.freshness.recording import check_inner_call, discard_recordings
-from pycluster.client.patterns.freshness.rows import DependencySource
-from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.deletion_queue import QUEUED
 from pycluster.client.patterns.steps.jitter import random_fraction
@@ -74,7 +69,6 @@ from pycluster.runtime import clock
 
 _FLAGS_WITH_STEPS: Final = ~(FLAG_COMPRESSED | FLAG_FINGERPRINT | FLAG_TYPE_CONVERTED)
 _RANDOM_FRACTION_MAX: Final = 1 - 2**-53
-_SNAPSHOT: Final = TransactionState.SNAPSHOT  # an enum's attributes are slow to look up
 
 
 class WaitLimits(TypedDict):
@@ -154,20 +148,9 @@ class ReadThrough(LoadAndStore):
         ):
             return None
         started_at = self.flights.tick()
-        if not request.databases:
-            locking = request.guard is None and request.key not in self.flights
-            return self._plan_read(request, locking, started_at)
-        checked, passed = request.checked, request.passed_databases
-        if (
-            checked is None
-            or checked.is_superseded
-            or is_in_transaction(request.databases, _SNAPSHOT)
-            or not are_current(checked.tags.checks)
-            or (passed and are_unfollowed(passed, request.databases))
-            or (request.source is not None and request.source._tracker.may_use_other_database())
-        ):
-            return None
-        return self._plan_read(checked, False, started_at)
+        if request.databases:
+            return dependent_reads.plan_first_read(request, started_at)
+        return self._plan_read(request, request.guard is None and request.key not in self.flights, started_at)
 
     def decode_plain_hit(self, first: KeyRead) -> Any:
         """Return a valid value that needs no further work, or ``MISSING``. Then pass ``first`` to `fetch`."""
@@ -219,20 +202,16 @@ class ReadThrough(LoadAndStore):
         if first is not None:
             request, started_at = first.request, first.started_at
         elif request.databases:
-            if is_in_transaction(request.databases, _SNAPSHOT):
+            if (checked := (yield from dependent_reads.prepare(self, request))) is None:
                 self.count(request, "without")
                 return (yield from self._load_alone(request))
-            checked, passed = request.checked, request.passed_databases
-            if checked is not None and not checked.is_superseded and are_current(checked.tags.checks):
-                request = checked
-            else:
-                request = yield from self._with_checks(request)
-            if passed and are_unfollowed(passed, request.databases):
-                self.count(request, "without")
-                return (yield from self._load_alone(request))
+            request = checked
             if request.source is not None and request.source._tracker.may_use_other_database():
                 self.count(request, "without")
-                return (yield from self._load_and_confirm(request, request.source))
+                load = self._load_alone(request)
+                return (
+                    yield from dependent_loads.confirm_database(request.source, request.loader_name, load)
+                )
         # Request a lock only if there is no in-progress load to join, and no guard may rule out the load.
         locking, reads = guard is None and request.key not in self.flights, self.shared_reads.uncounted
         if first is not None:
@@ -276,6 +255,14 @@ class ReadThrough(LoadAndStore):
             if seen is not None and seen.is_granted and seen.raw is not None:
                 self.grants.withdraw_lock(seen.raw)
 
+    def try_read(
+        self, request: CacheRequest, locking: bool = False, first: KeyRead | None = None
+    ) -> Steps[ReadResult | None]:
+        """Read a key with or without dependencies. See :meth:`read_plain`."""
+        if request.databases:
+            return dependent_reads.read(self, request, first)
+        return self.read_plain(request, locking, first)
+
     def _read_shared(self, request: CacheRequest) -> Steps[ReadResult | None]:
         def read() -> Steps[ReadResult | None]:
             return self.try_read(request, request.guard is None and request.key not in self.flights)
@@ -289,20 +276,6 @@ class ReadThrough(LoadAndStore):
         value = yield CallLoader(request.key, request.policy.cancel_after_ms)
         self.encode(request, value, clock.monotonic_us(), b"")  # rejects the same values as a miss
         return value
-
-    def _load_and_confirm(self, request: CacheRequest, source: DependencySource) -> Steps[Any]:
-        """Like :meth:`_load_alone`, and let later calls use the cache if the followed database was read."""
-        tracker, load = source._tracker, Load(name=request.loader_name)
-        source._install_hooks()
-        try:
-            with load:
-                return (yield from self._load_alone(request))
-        finally:
-            if (subscription := tracker.subscription) is not None and load.databases:
-                if problem := load.database_problem([(tracker, subscription)]):
-                    tracker.warn_once(f"not caching the result of {load.name}, because {problem}")
-                else:
-                    tracker.is_confirmed = True
 
     def patience(self, policy: Policy) -> Patience:
         """Start a call's wait for other callers' loads."""
