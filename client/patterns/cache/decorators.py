@@ -67,7 +67,7 @@ def _layers(function: Any) -> Iterator[Any]:
 
 
 def _is_accepted(wrapper: Any) -> bool:
-    if isinstance(wrapper, functools.partial) or getattr(wrapper, "_bound", ()):  # these add arguments
+    if isinstance(wrapper, functools.partial) or getattr(wrapper, "_bound", None):  # these add arguments
         return False
     return package_of(wrapper if type(wrapper) is types.FunctionType else type(wrapper)) in _ACCEPTED_PACKAGES
 

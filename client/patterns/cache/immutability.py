@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import attrs
 
-from pycluster.client.patterns.cache.arguments import is_scalar, qualified_name
+from pycluster.client.patterns.cache.arguments import is_scalar_value, qualified_name
 
 _CONSTANT_TYPES: Final = (str, int, numbers.Number, datetime.tzinfo, type, types.ModuleType, logging.Logger)
 
@@ -23,7 +23,7 @@ def is_global(function: object) -> bool:
 def is_immutable(value: Any) -> bool:
     """Return whether a value and all its parts are constant. Classes, modules and loggers count as such."""
     kind: type = type(value)
-    if issubclass(kind, _CONSTANT_TYPES) or (is_scalar(kind) and not issubclass(kind, bytearray)):
+    if issubclass(kind, _CONSTANT_TYPES) or (is_scalar_value(value) and not issubclass(kind, bytearray)):
         return True
     if isinstance(value, (tuple, frozenset)):
         return all(map(is_immutable, value))

@@ -196,7 +196,7 @@ class FunctionName:
             self.add_marks({"function": wrapped})
         inherited = getattr(wrapped, "__dict__", {})
         for attribute, value in vars(function).items():  # as in `wrapper.rate = rate`
-            if attribute.startswith(("__", "_is_coroutine")) or attribute in inherited:
+            if attribute.startswith(("__", "_is_coroutine")) or attribute in inherited or value is wrapped:
                 continue
             if attribute in self.ignore:
                 self.ignored.add(attribute)

@@ -1,5 +1,6 @@
 """Calls whose different arguments produce the same key, against real clusters."""
 
+import functools
 from collections.abc import Sequence
 from typing import Any
 
@@ -86,3 +87,21 @@ def test_batch_loader_must_return_a_mapping(address: tuple[str, int], enabled: b
         with pytest.raises(UsageError, match=r"must return a mapping.*not list"):
             cache.get_or_load_many([1, 0], returns_list, 60)
         assert cache.get_or_load_many([1, 0], lambda ids: dict.fromkeys(ids, "a"), 60) == {1: "a", 0: "a"}
+
+
+def test_decorator_may_supply_a_declared_argument(address: tuple[str, int], cache: ClusterCache) -> None:
+    sessions = iter(range(10))
+
+    def load(tenant: int, session: int) -> list[int]:
+        return [tenant, session]
+
+    wrapper = functools.wraps(load)(lambda *args: load(*args, session=next(sessions)))  # type: ignore[misc]
+    with Cluster(*address) as cluster:
+        for one in (cache, Cache(cluster, prefix="supplied:")):
+            with pytest.raises(UsageError, match="may supply an argument"):
+                one.cached(60, ignore=["session"])(wrapper)
+            cached: Any = one.cached(60, key="supplied:{tenant}", supplied=["session"])(wrapper)
+            first = cached(7)
+            assert (cached(7), cached(8)[0]) == (first, 8)
+            cached.invalidate(7)
+            assert cached(7) != first

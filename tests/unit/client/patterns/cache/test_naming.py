@@ -276,7 +276,7 @@ def test_attribute_of_a_wrapper_is_part_of_the_variant() -> None:
         return CallKeys(wrapper, None, (), supplied=[]).identify((1,), {})
 
     assert identify(1) == identify(1) != identify(2)
-    for rate in ([], SHOP):
+    for rate in (list[int](), SHOP):
         with pytest.raises(UsageError, match="depends on rate,"):
             identify(rate)
 
@@ -481,7 +481,7 @@ def test_state_of_a_decorator_object_is_part_of_the_variant(scale: Any) -> None:
         )
         assert one == same != other
         assert one[0] == other[0]
-        for factor in (SHOP, []):
+        for factor in (SHOP, list[int]()):
             with pytest.raises(UsageError, match=r"depends on \S*factor,"):
                 Cache(Cluster()).cached(1, supplied=[])(scale(function, factor))
 
