@@ -47,7 +47,7 @@ from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.envelope import parse_if_tagged
+from pycluster.client.patterns.values.envelope import FLAG_FINGERPRINT, parse_if_tagged
 from pycluster.client.patterns.values.results import codec_of_loader
 from pycluster.client.patterns.values.serializers import (
     JSON,
@@ -184,8 +184,20 @@ class AsyncCache:
             if verify_hits == 0
             else HitVerifier(self._read_through, verify_hits, self._on_stale_hit, self._delete_later)
         )
-        self._chosen_outage = outage
+        self._chosen_outage, self._verify_hits = outage, verify_hits
         self._set_default_outage("allow")
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle the client and the settings. The near cache belongs to this process."""
+        return functools.partial(
+            type(self),
+            prefix=self.prefix,
+            serializer=self._serializer,
+            compress_above=self.store.values.compress_above,
+            enabled=self.enabled,
+            outage=self._outage.mode,
+            verify_hits=self._verify_hits,
+        ), (self._driver.client,)
 
     def _set_default_outage(self, default: CacheOutage) -> None:
         """Apply this behaviour in an outage, unless the user has chosen one."""
@@ -229,7 +241,7 @@ class AsyncCache:
 
         def decorate(function: Callable[P, Awaitable[R]]) -> AsyncCached[P, R]:
             check_async(function)
-            return AsyncCached(
+            decorated: AsyncCached[P, R] = AsyncCached(
                 self,
                 CachedFunction(
                     function,
@@ -245,6 +257,8 @@ class AsyncCache:
                     supplied,
                 ),
             )
+            decorated._decorate = decorate
+            return decorated
 
         return decorate
 
@@ -455,7 +469,7 @@ class AsyncCache:
         raw = await driver.send(("GET", full_key), self._outage.mode == "allow")
         if raw is None:
             return default
-        if (entry := parse_if_tagged(raw, b"")) is not None and not entry.flags:
+        if (entry := parse_if_tagged(raw, b"")) is not None and not entry.flags & ~FLAG_FINGERPRINT:
             return self.store.values.decode(entry)
         steps = self.store.resolve(key, raw, default)
         return await driver.run(self._outage.run_with_fallback(full_key, steps, lambda _: default))

@@ -46,7 +46,7 @@ from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion
 from pycluster.client.patterns.steps.steps import Steps
-from pycluster.client.patterns.values.envelope import parse_if_tagged
+from pycluster.client.patterns.values.envelope import FLAG_FINGERPRINT, parse_if_tagged
 from pycluster.client.patterns.values.results import codec_of_loader
 from pycluster.client.patterns.values.serializers import (
     JSON,
@@ -180,8 +180,20 @@ class Cache:
             if verify_hits == 0
             else HitVerifier(self._read_through, verify_hits, self._on_stale_hit, self._delete_later)
         )
-        self._chosen_outage = outage
+        self._chosen_outage, self._verify_hits = outage, verify_hits
         self._set_default_outage("allow")
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle the client and the settings. The near cache belongs to this process."""
+        return functools.partial(
+            type(self),
+            prefix=self.prefix,
+            serializer=self._serializer,
+            compress_above=self.store.values.compress_above,
+            enabled=self.enabled,
+            outage=self._outage.mode,
+            verify_hits=self._verify_hits,
+        ), (self._driver.client,)
 
     def _set_default_outage(self, default: CacheOutage) -> None:
         """Apply this behaviour in an outage, unless the user has chosen one."""
@@ -225,7 +237,7 @@ class Cache:
 
         def decorate(function: Callable[P, R]) -> Cached[P, R]:
             check_blocking(function)
-            return Cached(
+            decorated: Cached[P, R] = Cached(
                 self,
                 CachedFunction(
                     function,
@@ -241,6 +253,8 @@ class Cache:
                     supplied,
                 ),
             )
+            decorated._decorate = decorate
+            return decorated
 
         return decorate
 
@@ -451,7 +465,7 @@ class Cache:
         raw = driver.send(("GET", full_key), self._outage.mode == "allow")
         if raw is None:
             return default
-        if (entry := parse_if_tagged(raw, b"")) is not None and not entry.flags:
+        if (entry := parse_if_tagged(raw, b"")) is not None and not entry.flags & ~FLAG_FINGERPRINT:
             return self.store.values.decode(entry)
         steps = self.store.resolve(key, raw, default)
         return driver.run(self._outage.run_with_fallback(full_key, steps, lambda _: default))

@@ -11,40 +11,32 @@ from pycluster.client.patterns.cache.background import check_background_without_
 from pycluster.client.patterns.cache.call_keys import CallKeys
 from pycluster.client.patterns.cache.counts import FUNCTION_TOTALS, CacheCounters
 from pycluster.client.patterns.cache.function_registry import FunctionRegistry
+from pycluster.client.patterns.cache.function_results import FunctionResults
 from pycluster.client.patterns.cache.guard_filter import GuardCheck, is_guard_id, validate_guard
 from pycluster.client.patterns.cache.holders import watch_pools
 from pycluster.client.patterns.cache.lookup import CacheRequest, name_of_loader
 from pycluster.client.patterns.cache.passed_connections import database_names
+from pycluster.client.patterns.cache.pickling import PicklableFunction
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.result_deletion import ResultDeletion
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource, Rows, selections_of
 from pycluster.client.patterns.values.annotations import receiver_class
-from pycluster.client.patterns.values.results import FunctionResults
 from pycluster.client.patterns.values.serializers import Serializer
 
 MEMOIZED_REQUESTS_MAX: Final = 1_024
 """Maximum number of calls for which a cached function memoizes the key, the tags and the encoded commands."""
 
 
-class DecoratedFunction:
-    """Base class of decorated functions, which are pickled by name like ordinary functions.
+class DecoratedFunction(PicklableFunction):
+    """Base class of decorated functions."""
 
-    This lets them be passed to a process pool.
-    """
-
-    __name__: str
-    __qualname__: str
-    _bound: tuple[Any, ...]
     _site: CachedFunction
 
     @property
     def counts(self) -> CacheCounters:
         """This function's hits and misses in this process."""
         return self._site.counts
-
-    def __reduce__(self) -> str | tuple[Any, ...]:
-        return (getattr, (self._bound[0], self.__name__)) if self._bound else self.__qualname__
 
     def __repr__(self) -> str:
         return f"<cached function {self.__qualname__}>"
@@ -127,7 +119,7 @@ class CachedFunction:
         """Builds the key that ``invalidate`` deletes."""
         self._prefix, self._policy = prefix, policy
         self.counts = FUNCTION_TOTALS.add(self, _module_of(function), self._name)
-        self.results = FunctionResults(function, serializer, policy.version)
+        self.results = FunctionResults(function, serializer, policy)
         self._requests: dict[tuple[Any, ...], CacheRequest] = {}
         self._untagged = None if tags else Tags(prefix, ())
         self._guard = guard
@@ -161,12 +153,13 @@ class CachedFunction:
             return self._build_request(args, kwargs, key, passed)
         if passed:
             memo_key = (memo_key, passed)
-        if self.results.codec is None and self.results.depends_on_receiver and args:
+        codec = self.results.codec or self.results.codec_for(args)
+        if self.results.depends_on_receiver and args:
             memo_key = (memo_key, receiver_class(args[0]))
         if key:
             memo_key = (memo_key, key)
         request = self._requests.get(memo_key)
-        if request is None:
+        if request is None or request.results is not codec:
             request = self._build_request(args, kwargs, key, passed)
             if sum([len(one) for one in (*args, *kwargs.values()) if type(one) is str]) <= TEXT_LENGTH_MAX:
                 if len(self._requests) >= MEMOIZED_REQUESTS_MAX:

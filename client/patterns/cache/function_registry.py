@@ -17,7 +17,7 @@ class _Fingerprint:
     """
 
     source: tuple[str, int] | None
-    module_identity: tuple[Any, Any]
+    module_identity: tuple[object, ...]
     captured: dict[str, str]
     inner: Any
     wrappers: tuple[str, ...]

@@ -4,14 +4,12 @@ import _thread
 import contextlib
 import dataclasses
 import functools
-import hashlib
 import inspect
 import itertools
 import logging
 import threading
 import types
 from collections.abc import Callable, Collection, Mapping
-from pathlib import PurePath
 from typing import Any, Final
 
 import attrs
@@ -25,7 +23,9 @@ from pycluster.client.patterns.cache.arguments import (
     has_encoding,
     qualified_name,
 )
+from pycluster.client.patterns.cache.code_digest import bytecode_digest
 from pycluster.client.patterns.cache.immutability import is_immutable
+from pycluster.client.patterns.cache.scripts_and_notebooks import module_run, script_identity
 from pycluster.client.patterns.cache.signatures import signature_of
 
 UNASSIGNED: Final = object()
@@ -58,11 +58,10 @@ class FunctionName:
         ignore: The option ``ignore``.
         ignored: The variables that it has excluded.
         source: The file and line of the definition, to detect two functions of the same name in one file.
-        module_identity: The module's globals and spec. One of them changes when the module is reloaded or a
-            script is rerun, which redefines all its functions.
+        module_identity: Identifies the run of the module. A later run redefines all its functions.
         inner: The underlying function, without its ``functools.wraps`` wrappers.
         wrappers: The names of those wrappers, outermost first.
-        marks: The marks of the values in the name, the captured value objects, and the :func:`_script_mark`.
+        marks: The marks of the values in the name, the captured value objects, and the script.
         cells: The captured variables, with their cells and their values.
     """
 
@@ -72,7 +71,7 @@ class FunctionName:
     keyless: list[str] = attrs.field(factory=list)
     ignored: set[str] = attrs.field(factory=set)
     source: tuple[str, int] | None = None
-    module_identity: tuple[Any, Any] = attrs.field(default=(None, None), repr=False)
+    module_identity: tuple[object, ...] = attrs.field(default=(), repr=False)
     inner: Any = None
     wrappers: tuple[str, ...] = ()
     marks: str = ""
@@ -110,7 +109,7 @@ class FunctionName:
         except AttributeError:
             return cls(qualified_name(type(function)), ["self"], ignore=ignore)
         if isinstance(function, types.FunctionType):
-            name.module_identity = function.__globals__, function.__globals__.get("__spec__")
+            name.module_identity = module_run(function)
             defined = function
             if "<" in name.text:  # <locals> or <lambda>
                 name._add_closure(function)
@@ -126,7 +125,8 @@ class FunctionName:
                     name.inner, name.wrappers = below.inner or defined, name.wrappers + below.wrappers
             if isinstance(defined, types.FunctionType):
                 name.source = defined.__code__.co_filename, defined.__code__.co_firstlineno
-                name.marks += _script_mark(defined)
+                text, marks = script_identity(defined)
+                name.text, name.marks = name.text + text, name.marks + marks
         elif hasattr(function, "__wrapped__"):  # a class-based decorator, or functools.cache
             if not any(function.__wrapped__ is one for one in enclosing):  # else it is a recursive closure
                 name = cls.of(function.__wrapped__, ignore, name._enclosing)
@@ -183,7 +183,7 @@ class FunctionName:
     def _add_closure(self, function: types.FunctionType) -> None:
         code = function.__code__
         if function.__name__ == "<lambda>":
-            self.text += _code_digest(code)
+            self.text += bytecode_digest(code)
         for variable, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
             value, known = contents_of(cell), ([*self.keyless], [*self.unrepresentable], {**self.captured})
             self._add(variable, value, is_captured=True)
@@ -379,17 +379,6 @@ def _is_inert(value: Any) -> bool:
     return isinstance(value, _INERT_TYPES) or package_of(type(value)) in _TELEMETRY_PACKAGES
 
 
-def _script_mark(function: types.FunctionType) -> str:
-    """Distinguish functions of the same name in different scripts. Return "" for a function in a module.
-
-    The script's directory is omitted, because it may differ between the hosts that run one program.
-    """
-    if not qualified_name(function).startswith("__main__."):
-        return ""
-    script = PurePath(function.__globals__.get("__file__") or "").name
-    return f"[{script}:{_code_digest(function.__code__)}]"
-
-
 def _bound_defaults(function: Any) -> dict[str, Any]:
     """Return the values that a partial binds as keywords, or a lambda as defaults."""
     if isinstance(function, functools.partial):
@@ -428,19 +417,3 @@ def _unwrap_function(function: Any) -> tuple[Any, tuple[str, ...]]:
         wrappers.append(f"{function.__code__.co_qualname} {' '.join(values)}")
         function = function.__wrapped__
     return function, tuple(wrappers)
-
-
-def _code_digest(code: types.CodeType) -> str:
-    """Return a digest of a function's code, which is stable for a given source and Python version."""
-    hashed = hashlib.blake2b(digest_size=6)
-
-    def add(part: types.CodeType) -> None:
-        hashed.update(part.co_code + repr(part.co_names).encode())
-        for one in part.co_consts:
-            if isinstance(one, types.CodeType):
-                add(one)
-            else:  # set order differs between processes
-                hashed.update(repr(_encode_plain(one) if isinstance(one, frozenset) else one).encode())
-
-    add(code)
-    return hashed.hexdigest()

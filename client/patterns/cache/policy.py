@@ -30,8 +30,10 @@ class PolicySettings(TypedDict, total=False):
         background: Whether refreshes run in a background thread or task, with a copy of the caller's context,
             while the cache is entered with ``with``. The loader's arguments must then be immutable. Default:
             False, so the caller that triggers a refresh runs the loader.
-        version: Any text or number. Change it with the loader's body, so that the results of the previous
-            body become misses. The key stays the same. Default: None.
+        version: Any text or number. Change it to turn the earlier results into misses, as when a function
+            that the loader calls has changed. The key stays the same. Default: None.
+        compare_code: Whether a decorated function reloads the results of other code, such as its previous
+            release. Pass False if different functions share results on purpose. Default: True.
     """
 
     stale: Duration
@@ -43,6 +45,7 @@ class PolicySettings(TypedDict, total=False):
     keep: Callable[[Any], Duration | bool]
     background: bool
     version: str | int | None
+    compare_code: bool
 
 
 EARLY_REFRESH_BETA_DEFAULT: Final = 1.0
@@ -75,6 +78,7 @@ class Policy:
             was given.
         background: Whether a refresh may run after its caller has returned.
         version: ``version`` as text, which is part of each result's fingerprint.
+        compare_code: Whether a decorated function's results have a digest of its code.
     """
 
     ttl_ms: int
@@ -89,6 +93,7 @@ class Policy:
     keep: Callable[[Any], Duration | bool] | None = None
     background: bool = False
     version: str | None = None
+    compare_code: bool = True
 
     @classmethod
     def of(
@@ -104,6 +109,7 @@ class Policy:
         keep: Callable[[Any], Duration | bool] | None = None,
         background: bool = False,
         version: str | int | None = None,
+        compare_code: bool = True,
     ) -> Policy:
         """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
@@ -133,6 +139,7 @@ class Policy:
             keep=keep,
             background=background,
             version=None if version is None else str(version),
+            compare_code=compare_code,
         )
 
     def fresh_duration_ms(self, value: Any) -> int:

@@ -9,6 +9,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.forks import IS_CURRENT, check_fork, track_forks
+from pycluster.client.patterns.errors import OutdatedResultError
 from pycluster.client.patterns.steps.keys import canonical_key
 from pycluster.client.protocol.resp import Argument
 from pycluster.runtime import clock
@@ -91,7 +92,10 @@ class NearStore:
         if entry.variant != variant and variant is not None:
             return MISSING
         entry.used = True
-        return entry.value if entry.factory is None else entry.factory()
+        try:
+            return entry.value if entry.factory is None else entry.factory()
+        except OutdatedResultError:  # a class was defined again
+            return MISSING
 
     def has_just_expired(self, key: str, since_ns: int) -> bool:
         """Return whether the key has a copy that was in use and expired after ``since_ns``."""

@@ -8,6 +8,7 @@ from pycluster.client.patterns.values.classes import AnnotatedClasses, class_tag
 from pycluster.client.patterns.values.derived_classes import derived_classes
 from pycluster.client.patterns.values.layouts import refusal_reason
 from pycluster.client.patterns.values.library_types import frame_form
+from pycluster.client.patterns.values.redefinitions import bindings_of
 
 _NOT_ADMITTED: Final = "no annotation names; annotate the function, such as `-> list[User]`, or the attribute"
 _LAMBDA_REMEDY: Final = " (replace a lambda with `functools.partial` or a named function)"
@@ -22,6 +23,7 @@ class ClassTable:
 
     Attributes:
         tags: The tag of each class that a result has contained so far.
+        bindings: The global variables that define those classes and the annotated classes.
     """
 
     def __init__(self, annotated: AnnotatedClasses) -> None:
@@ -30,6 +32,7 @@ class ClassTable:
         self._derived: set[type] = set()
         self._searched: set[type] = set()
         self.tags: dict[type, str] = {}
+        self.bindings = bindings_of(self._annotated)
 
     def refusal(self, kind: type) -> str | None:
         """Return why a class may not appear, or None if it may."""
@@ -54,6 +57,8 @@ class ClassTable:
         """Record the tag of a class. Return False if it belongs to another class."""
         if self._by_tag.setdefault(tag, kind) is not kind:
             return False
+        if kind not in self.tags and kind not in self._annotated:
+            self.bindings += bindings_of([kind])
         self.tags[kind] = tag
         return True
 

@@ -30,6 +30,7 @@ from pycluster.client.patterns.values.layouts import (
 )
 from pycluster.client.patterns.values.library_types import form_name, qualified_name
 from pycluster.client.patterns.values.methods import assigned_attributes
+from pycluster.client.patterns.values.redefinitions import redefinition_of
 
 CLASSES_MAX: Final = 1_024
 """Maximum number of classes whose digests are memoized."""
@@ -42,6 +43,8 @@ _URL_BASES: Final = ("pydantic.networks._BaseUrl", "pydantic.networks._BaseMulti
 
 class AnnotatedClasses:
     """The classes in an annotation, and recursively in their fields.
+
+    A class that was defined again counts with both definitions, because a function may return either.
 
     Args:
         hint: The annotation.
@@ -64,7 +67,7 @@ class AnnotatedClasses:
 
     def digest(self, *extra: str) -> str:
         """Return 16 hexadecimal digits that identify the definitions and ``extra``."""
-        return digest_of([*sorted(self.definitions.values()), *extra])
+        return digest_of([*sorted(set(self.definitions.values())), *extra])
 
     def _describe(self, hint: Any, is_required: bool = False) -> str:
         """Return the text of a type, and record its classes."""
@@ -125,6 +128,8 @@ class AnnotatedClasses:
             fields += [f"{field}:{self._describe(hint)}" for field, hint in _cached_properties(kind).items()]
         self._expanding = outer
         self.definitions[kind] = f"{name}({','.join([*fields, *sorted(slots_of(kind))])})"
+        if (later := redefinition_of(kind)) is not None:
+            self._describe_class(later, is_required=False)
         return name
 
 

@@ -11,12 +11,13 @@
           12-15   the duration of the load, in microseconds, or 0 if no loader stored the value
           16-17   the length of the tag list, including the fingerprint's line
           18-     the tag list: one line per tag, with its version at load start and its name
-          then    a line with the result's fingerprint, if FINGERPRINT is set
+          then    a line with the result's code digest and fingerprint, if FINGERPRINT is set
           then    the 16-byte journal entry ID, if JOURNALED is set
           then    the value
 
 The fingerprint's line has the form of a tag that never exists. A client that does not know the flag therefore
-treats the value as invalidated.
+treats the value as invalidated. The code digest takes the place of that tag's version, which release 0.10.0
+does not read.
 
 The server removes a value when its key expires. Clock skew can therefore lengthen or shorten a value's
 freshness, but the value never outlives its TTL.
@@ -29,7 +30,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.patterns.errors import SerializationError, UnreadableValueError
-from pycluster.client.patterns.steps.versions import INVALID_VERSION
+from pycluster.client.patterns.steps.versions import INVALID_VERSION, VERSION_LENGTH
 from pycluster.client.patterns.values import compression
 
 MAGIC: Final = 0xFC
@@ -59,11 +60,13 @@ _ENTRY_ID_STRUCT: Final = struct.Struct(">QQ")
 _LOAD_LOCK_CODE: Final = ord("l")
 _LOAD_LOCK_PREFIX: Final = bytes((MAGIC, VERSION, 0, _LOAD_LOCK_CODE))
 _LOAD_TIME_US_MAX: Final = 2**32 - 1
-_FINGERPRINT_PREFIX: Final = INVALID_VERSION + b"="
+_FINGERPRINT_OFFSET: Final = VERSION_LENGTH + 1
 _FINGERPRINT_BYTES: Final = 16
 
+NO_CODE_DIGEST: Final = INVALID_VERSION
+"""The code digest of a value or a reader that has none."""
 HEADER_BYTES: Final = _HEADER.size
-FINGERPRINT_LINE_BYTES: Final = len(_FINGERPRINT_PREFIX) + _FINGERPRINT_BYTES + 1
+FINGERPRINT_LINE_BYTES: Final = _FINGERPRINT_OFFSET + _FINGERPRINT_BYTES + 1
 ENVELOPE_BYTES_MAX: Final = 512 * 2**20
 """The longest string that a server accepts by default."""
 FOREVER_MS: Final = 2**63
@@ -99,8 +102,14 @@ class Entry:
     @property
     def fingerprint(self) -> bytes:
         """The result's fingerprint, or b"" if it has none."""
-        start = HEADER_BYTES + len(self.tags) + len(_FINGERPRINT_PREFIX)
+        start = HEADER_BYTES + len(self.tags) + _FINGERPRINT_OFFSET
         return self.raw[start : start + _FINGERPRINT_BYTES] if self.flags & FLAG_FINGERPRINT else b""
+
+    @property
+    def code_digest(self) -> bytes:
+        """The digest of the function that returned the result, or :data:`NO_CODE_DIGEST`."""
+        start = HEADER_BYTES + len(self.tags)
+        return self.raw[start : start + VERSION_LENGTH] if self.flags & FLAG_FINGERPRINT else NO_CODE_DIGEST
 
     @property
     def body(self) -> bytes:
@@ -159,6 +168,7 @@ def pack_envelope(
     cost_us: int = 0,
     tags: bytes = b"",
     fingerprint: bytes = b"",
+    code_digest: bytes = NO_CODE_DIGEST,
     entry_id: tuple[int, int] | None = None,
     compress_above: int | None = None,
 ) -> bytes:
@@ -169,7 +179,7 @@ def pack_envelope(
         if compressed is not None:
             payload, flags = compressed, flags | FLAG_COMPRESSED
     if fingerprint:
-        tags, flags = b"%b%b%b\n" % (tags, _FINGERPRINT_PREFIX, fingerprint), flags | FLAG_FINGERPRINT
+        tags, flags = tags + fingerprint_line(code_digest, fingerprint), flags | FLAG_FINGERPRINT
     entry_id_bytes = b""
     if entry_id is not None:
         entry_id_bytes, flags = _ENTRY_ID_STRUCT.pack(*entry_id), flags | FLAG_JOURNALED
@@ -181,6 +191,11 @@ def pack_envelope(
             payload, f"its size of {size >> 20} MiB exceeds the limit of {ENVELOPE_BYTES_MAX >> 20} MiB"
         )
     return b"".join((header, tags, entry_id_bytes, payload))
+
+
+def fingerprint_line(code_digest: bytes, fingerprint: bytes) -> bytes:
+    """Return the line that follows the tag list if ``FLAG_FINGERPRINT`` is set."""
+    return b"%b=%b\n" % (code_digest, fingerprint)
 
 
 @functools.cache

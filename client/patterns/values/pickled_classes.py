@@ -20,11 +20,14 @@ from pycluster.client.patterns.errors import OutdatedResultError, UnpicklableErr
 from pycluster.client.patterns.values.annotations import attempt
 from pycluster.client.patterns.values.classes import CLASSES_MAX, class_digest, is_standard_module
 from pycluster.client.patterns.values.interruptions import raise_if_interrupted
+from pycluster.client.patterns.values.redefinitions import find_class
 
 PICKLE_END: Final = pickle.STOP[0]
 """The last byte of a pickle that nothing follows."""
 _FOOTER: Final = struct.Struct(">Lc")
 _FINAL_BYTE: Final = b"#"
+RECORD_END: Final = _FINAL_BYTE[0]
+"""The last byte of a pickle that a record follows."""
 _NO_RECORD: Final = b"!"
 
 
@@ -51,7 +54,7 @@ def are_classes_current(payload: bytes) -> bool:
         if module not in sys.modules:  # unpickling would import it too
             with defer_forks():
                 attempt(functools.partial(importlib.import_module, module), None)
-        if (kind := _find(module, name)) is None or _line(kind) != line:
+        if (kind := find_class(module, name)) is None or _line(kind) != line:
             return False
     return True
 
@@ -103,7 +106,7 @@ def _dump(value: Any) -> tuple[bytes, set[type]]:
 def _line(kind: type) -> str:
     """Return a class's line, or "" if no deploy changes the class or if it cannot be found by its name."""
     module, name = str(kind.__module__), kind.__qualname__
-    if issubclass(kind, type) or _find(module, name) is not kind or not (digest := class_digest(kind)):
+    if issubclass(kind, type) or find_class(module, name) is not kind or not (digest := class_digest(kind)):
         return ""
     return f"\n{module} {name} {digest}"
 
@@ -113,10 +116,3 @@ def _parse(record: bytes) -> list[tuple[str, str, str]]:
     """Return the module, the qualified name and the whole line of each class."""
     lines = [(line, *line.partition(" ")[::2]) for line in record.decode(errors="replace").split("\n")[1:]]
     return [(module, rest.rpartition(" ")[0], f"\n{line}") for line, module, rest in lines]
-
-
-def _find(module: str, name: str) -> type | None:
-    found: Any = sys.modules.get(module)
-    for part in name.split("."):
-        found = getattr(found, part, None)
-    return found if isinstance(found, type) else None

@@ -185,6 +185,9 @@ class PickleSerializer:
 
     code = b"p"
 
+    def __reduce__(self) -> str:
+        return "PICKLE"  # other code compares it by identity
+
     def dumps(self, value: Any) -> bytes:
         try:
             return pickle.dumps(value, protocol=5)

@@ -73,6 +73,7 @@ class ValueCodec:
             cost_us=cost_us,
             tags=tags,
             fingerprint=fingerprint,
+            code_digest=results.code_digest,
             compress_above=self.compress_above,
         )
         return Entry(envelope, envelope[2], code, fresh_until_ms, cost_us, tags)

@@ -64,17 +64,37 @@ CLASS_HEADERS = {
 ARGUMENTS = [1, True, 1.0, "1", None, [1], (1,), {"a": 1, "b": 2}, {"b": 2, "a": 1}, MOMENT]
 ARGUMENTS += [random_frame(random.Random(seed)) for seed in range(3)]
 MODULE = "generated_service"
+EDITS = [
+    ("", "0"),
+    ("", "0.0"),
+    ("", "release.first"),
+    ("", "release.second"),
+    ("", "(lambda: 1)()"),
+    ("", "(lambda: 2)()"),
+    (", a=1, b=2", "a - b"),
+    (", b=1, a=2", "a - b"),
+    (", a=1, b=3", "a - b"),
+    (", *, a=(1, 'x')", "a"),
+    (", *, a=(1, 'y')", "a"),
+]
+"""The further parameters of the decorated function, and an expression on which its result depends."""
 
 
 @dataclasses.dataclass
 class Release:
-    """The classes of a service, the return type of its function, and the version of the function's body."""
+    """The classes of a service, the return type of its function, and the versions of the code.
+
+    `version` changes a callee, and is declared. `edit` changes the decorated function, and is not.
+    """
 
     classes: dict[str, tuple[str, dict[str, Type]]]
     result: Type
     version: int | None = None
+    edit: tuple[str, str] = EDITS[0]
     load_count: int = 0
     has_secret: bool = False
+    first: str = "first"
+    second: str = "second"
 
     def __post_init__(self) -> None:
         lines = ["import attrs, dataclasses, datetime, decimal, enum, pandas, polars, pydantic, typing, uuid"]
@@ -82,10 +102,11 @@ class Release:
             lines.append(CLASS_HEADERS[style].format(name))
             line = {"enum": "    {0} = {0!r}", "typed dict": "    {}: {}"}.get(style, "    {}: {} = None")
             lines += [line.format(field, text_of(kind)) for field, kind in fields.items()]
-        result = text_of(self.result)
+        result, (parameters, expression) = text_of(self.result), self.edit
         for prefix, suffix in (("def", ""), ("async def", "_async")):
             lines += [
-                f"{prefix} load{suffix}(argument) -> {result}: return release.load(argument)",
+                f"{prefix} load{suffix}(argument{parameters}) -> {result}:",
+                f"    return release.load(argument, {expression})",
                 f"{prefix} load_one{suffix}() -> {result!r}: return release.load(argument)",
                 f"{prefix} load_many{suffix}(_) -> dict[int, {result}]:",
                 "    return {index: release.load(argument)}",
@@ -94,10 +115,10 @@ class Release:
         exec("\n".join(lines), vars(self.module))
         vars(self.module)["release"] = self
 
-    def load(self, argument: Any) -> Any:
+    def load(self, argument: Any, edited: object = None) -> Any:
         self.load_count += 1
         self.has_secret = False
-        return self._build(self.result, f"{self.version}{state_of(argument)}")
+        return self._build(self.result, f"{self.version}{edited!r}{state_of(argument)}")
 
     def _build(self, kind: Type, path: str) -> Any:
         rng, (name, *args) = random.Random(path), kind
@@ -123,20 +144,23 @@ class Release:
         return cls.model_construct(**values) if style == "model" else cls(**values)
 
     def next(self, rng: random.Random, number: int) -> Release:
-        """Return a release with an added, renamed or retyped field, or with another body and version."""
+        """Return a release with an added, renamed or retyped field, an edited function or a new version."""
         name = rng.choice(list(self.classes))
         style, fields = self.classes[name]
         fields, earlier = dict(fields), list(self.classes)[: list(self.classes).index(name)]
-        match rng.choice(["add", "rename", "retype", "body"]):
+        match rng.choice(["add", "rename", "retype", "edit", "edit", "callee"]):
             case "add":
                 fields[f"added{number}"] = random_type(rng, earlier)
             case "rename":
                 fields[f"renamed{number}"] = fields.pop(rng.choice(list(fields)))
             case "retype":
                 fields[rng.choice(list(fields))] = random_type(rng, earlier)
+            case "edit":  # adjacent edits differ least
+                edit = EDITS[(EDITS.index(self.edit) + rng.choice([-1, 1])) % len(EDITS)]
+                return Release(self.classes, self.result, self.version, edit)
             case _:
-                return Release(self.classes, self.result, number)
-        return Release(self.classes | {name: (style, fields)}, self.result, self.version)
+                return Release(self.classes, self.result, number, self.edit)
+        return Release(self.classes | {name: (style, fields)}, self.result, self.version, self.edit)
 
 
 def text_of(kind: Type) -> str:
@@ -157,7 +181,8 @@ def first_release(rng: random.Random) -> Release:
         fields = {field: random_type(rng, list(classes)) for field in ("x", "y")}
         classes[name] = rng.choice(list(CLASS_HEADERS)), fields
     result = rng.choice([("C",), ("list", ("C",)), random_type(rng, list(classes))])
-    return Release(classes, rng.choice([result, result, result, (FRAME,), ("tuple", result, (FRAME,))]))
+    result = rng.choice([result, result, result, (FRAME,), ("tuple", result, (FRAME,))])
+    return Release(classes, result, edit=rng.choice(EDITS))
 
 
 async def resolve(result: Any) -> Any:
@@ -177,13 +202,16 @@ async def check_deploys(rng: random.Random, new_cache: Callable[[], Any], serial
         entry_point = rng.choice(["load", "load_one", "load_many"])
         loader = getattr(release.module, entry_point + "_async" * isinstance(cache, AsyncCache))
         options = {"ttl": 60, "version": release.version, "early": 0}
-        expected = state_of(release.load(argument))
+        template = rng.choice([None, "load:{argument}"])
+        expected = state_of(
+            release.module.load(argument) if entry_point == "load" else release.load(argument)
+        )
         must_refuse = release.has_secret and serializer != "pickle"
         for is_repeated in (False, True):
             load_count = release.load_count
             with pytest.raises(SerializationError) if must_refuse else contextlib.nullcontext():
                 if entry_point == "load":
-                    result = await resolve(cache.cached(**options)(loader)(argument))
+                    result = await resolve(cache.cached(key=template, **options)(loader)(argument))
                 elif entry_point == "load_one":
                     result = await resolve(cache.get_or_load(str(index), loader, **options))
                 else:

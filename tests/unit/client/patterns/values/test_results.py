@@ -37,9 +37,11 @@ from unit.client.patterns.values.oracle import state_of
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import JSON, MSGPACK, PICKLE, Cache, SerializationError, UnreadableValueError
+from pycluster.client.patterns.cache.function_results import FunctionResults
+from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.values.annotations import return_type
 from pycluster.client.patterns.values.envelope import Entry
-from pycluster.client.patterns.values.results import FunctionResults, ResultCodec, codec_of_loader
+from pycluster.client.patterns.values.results import ResultCodec, codec_of_loader
 from pycluster.client.patterns.values.serializers import Codec, Serializer
 from pycluster.client.patterns.values.state_writer import COLUMN_LENGTH_MIN
 from pycluster.client.patterns.values.values import ValueCodec
@@ -451,7 +453,7 @@ class Node:
     def copy(self) -> list[Self]:
         return [self]
 
-    results = FunctionResults(copy, JSON, None)
+    results = FunctionResults(copy, JSON, Policy.of(1))
 
 
 @dataclass
