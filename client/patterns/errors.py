@@ -62,7 +62,7 @@ class UnreadableValueError(PatternError):
 
 
 class OutdatedResultError(UnreadableValueError):
-    """A stored result is from a function with other classes or another ``version``. It counts as a miss."""
+    """A stored result is from a function with other code, classes or ``version``. It counts as a miss."""
 
     def __init__(self) -> None:
         super().__init__("it was stored for other classes or another version")
