@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import datetime
 import functools
 import itertools
 import json
@@ -85,6 +86,13 @@ class Place(Base):
 
     class Meta(Base.Meta):
         db_table = '"Sales"."Places"'
+
+
+class Visit(Base):
+    day = models.DateField()
+
+    class Meta(Base.Meta):
+        db_table = "visits"
 
 
 class Cafe(Place):
@@ -305,6 +313,32 @@ def test_async_function_caches_a_queryset_and_follows_transactions(user):
 
     counted.function = async_items
     asyncio.run(read_and_write())
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    ("key", "options", "is_cached"),
+    [
+        ("{tenant}:{day}", {"schema": "{tenant}"}, True),
+        ("{tenant}:{day}", {}, False),
+        ("{tenant}", {"schema": "{tenant}"}, False),
+        ("{tenant}", {"schema": "{tenant}", "fixed_dates": True}, True),
+    ],
+)
+def test_schema_and_dates_must_be_declared(key, options, is_cached, is_async):
+    counted = CountedReads()
+
+    def visits(tenant, day):
+        return counted.loaded(Visit.objects.filter(day__gte=day).count())
+
+    async def visits_async(tenant, day):
+        return counted.loaded(await Visit.objects.filter(day__gte=day).acount())
+
+    cached = cache.cached(600, key=f"visits{next(users)}:{key}", depends=db, **options)
+    function, arguments = cached(visits_async if is_async else visits), ("public", datetime.date(2020, 2, 3))
+    counted.function = async_to_sync(function) if is_async else function
+    db.sync()
+    assert [counted.is_hit(*arguments) for _ in range(3)][-1] == is_cached
 
 
 def test_calls_bypass_the_cache_while_django_tests_use_another_database(user, monkeypatch):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import datetime
 import io
 import subprocess
 import sys
@@ -98,6 +99,47 @@ def test_search_path_from_a_checkout_handler_is_noticed(shop, engine):
 
     for schema, write in (("public", INCREMENT), ("tenant", TENANT_INCREMENT)) * 2:  # noqa: B007
         shop.assert_tracks(shop.cached(lambda: read_counter(engine)), write, lambda: read_counter(engine))
+
+
+def read_tenant(connection, schema, day):
+    connection.exec_driver_sql(f"SET LOCAL search_path = {schema}")
+    counters = sa.table("counters", sa.column("n"))
+    return connection.scalar(sa.select(counters.c.n).where(sa.cast(day, sa.Date).is_not(None)))
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "pg8000", "psycopg_async", "asyncpg"])
+def test_schema_and_dates_must_be_declared_with_every_driver(shop, cache_cluster, driver):
+    is_async, day = "async" in driver, datetime.date(2020, 2, 3)
+    engine = (create_async_engine if is_async else sa.create_engine)(shop.url(driver), poolclass=sa.NullPool)
+
+    async def is_cached(cache, db, key, **options):
+        reads = CountedReads()
+
+        def read(schema, day):
+            with engine.connect() as connection:
+                return reads.loaded(read_tenant(connection, schema, day))
+
+        async def read_async(schema, day):
+            async with engine.connect() as connection:
+                return reads.loaded(await connection.run_sync(read_tenant, schema, day))
+
+        cached = cache.cached(600, key=f"{next(shop.numbers)}:{key}", depends=db, **options)
+        reads.function = cached(read_async if is_async else read)
+        for _ in range(3):
+            is_hit = await reads.is_hit_async("tenant", day) if is_async else reads.is_hit("tenant", day)
+        return is_hit
+
+    async def main():
+        async with AsyncCluster(*cache_cluster.address) as client:
+            cache = AsyncCache(client, prefix=shop.cache.prefix) if is_async else shop.cache
+            db = Database(cache, shop.database.name, max_lag=MAX_LAG_S)
+            assert await is_cached(cache, db, "{schema}:{day}", schema="{schema}")
+            assert not await is_cached(cache, db, "{schema}:{day}")
+            assert not await is_cached(cache, db, "{schema}:{day}", schema="public")
+            assert not await is_cached(cache, db, "{schema}", schema="{schema}")
+            assert await is_cached(cache, db, "{schema}", schema="{schema}", fixed_dates=True)
+
+    asyncio.run(main())
 
 
 def test_raw_cursor_of_an_orms_psycopg2_connection_is_tracked(shop):

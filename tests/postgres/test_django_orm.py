@@ -18,6 +18,8 @@ CREATE TABLE "Sales"."Places" (id serial PRIMARY KEY, "Code" uuid UNIQUE NOT NUL
 CREATE TABLE cafes (place_ptr_id int PRIMARY KEY, seats int NOT NULL);
 ALTER TABLE "Sales"."Places" REPLICA IDENTITY FULL;
 ALTER TABLE cafes REPLICA IDENTITY FULL;
+CREATE TABLE visits (id int PRIMARY KEY, day date);
+CREATE TABLE "Sales".visits (id int PRIMARY KEY, day date);
 """
 
 VIEW_CHECK = """
@@ -52,7 +54,13 @@ wait_until(lambda: Client().get("/orders/7").json() == {"items": ["tea"]}, "the 
 @pytest.mark.extended
 def test_django_cases(database, cache_cluster):
     database.execute(ORDERS_SQL + TABLES_SQL)
-    follower = database.follow("orders:id,user_id", "Sales.Places:id,Code", "cafes:place_ptr_id,seats")
+    follower = database.follow(
+        "orders:id,user_id",
+        "Sales.Places:id,Code",
+        "cafes:place_ptr_id,seats",
+        "public.visits",
+        "Sales.visits",
+    )
     site = {"name": database.name, "port": database.server.port, "url": cache_cluster.url}
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "--tb=short", Path(__file__).with_name("django_cases.py")],

@@ -1,4 +1,4 @@
-"""The key must identify the tenant of a name that is a view or a partition in some schema."""
+"""A function must declare the schema of a name that is a view or a partition in some schema."""
 
 import contextlib
 import itertools
@@ -52,7 +52,9 @@ def cached(shop, db):
         def create(relation, key, depends=db):
             reads = CountedReads()
 
-            @shop.cache.cached(600, key=f"{next(shop.numbers)}:{key}", depends=depends)
+            declared = key if key == "{schema}" else None
+
+            @shop.cache.cached(600, key=f"{next(shop.numbers)}:{key}", schema=declared, depends=depends)
             def name(schema):
                 connection.execute(f"SET search_path = {schema}")
                 return reads.loaded(shop.rows(f"TABLE {relation}", connection)[0][0])
@@ -68,7 +70,7 @@ def declared_rows(db):
 
 
 @pytest.mark.parametrize(("relation", "first", "second"), CASES)
-def test_result_is_cached_only_if_its_key_has_the_schema(cached, relation, first, second):
+def test_result_is_cached_only_if_its_function_declares_the_schema(cached, relation, first, second):
     named, unnamed = cached(relation, "{schema}"), cached(relation, "any")
     for schema in (first, second):
         named.warm(schema)
@@ -77,9 +79,9 @@ def test_result_is_cached_only_if_its_key_has_the_schema(cached, relation, first
 
 
 @pytest.mark.parametrize(("relation", "first", "second"), CASES)
-def test_outer_key_needs_the_schema_of_an_inner_hit(shop, db, cached, relation, first, second):
+def test_outer_call_needs_the_schema_of_an_inner_hit(shop, db, cached, relation, first, second):
     inner, named = cached(relation, "{schema}"), CountedReads()
-    named.function = shop.cache.cached(600, key=f"{relation}:{{schema}}", depends=db)(
+    named.function = shop.cache.cached(600, key=f"{relation}:{{schema}}", schema="{schema}", depends=db)(
         lambda schema: named.loaded(inner.function(schema))
     )
     unnamed = shop.cache.cached(600, key=relation, depends=db)(lambda schema: named.function(schema))
@@ -93,24 +95,23 @@ def test_outer_key_needs_the_schema_of_an_inner_hit(shop, db, cached, relation, 
 @pytest.mark.parametrize("is_nested", [False, True])
 @pytest.mark.parametrize(("relation", "first", "second"), CASES)
 def test_declared_rows_do_not_hide_the_tenant_from_an_outer_call(
-    shop, db, cached, caplog, relation, first, second, is_nested
+    shop, db, cached, relation, first, second, is_nested
 ):
     inner = cached(relation, "{schema}", db if is_nested else declared_rows(db))
     declared, prefix = inner.function, next(shop.numbers)
     if is_nested:
 
-        @shop.cache.cached(600, key=f"{prefix}:in:{{schema}}", depends=declared_rows(db))
+        @shop.cache.cached(600, key=f"{prefix}:in:{{schema}}", schema="{schema}", depends=declared_rows(db))
         def declared(schema):
             return inner.function(schema)
 
-        for schema in (first, second):
-            inner.warm(schema)
+    for schema in (first, second):
+        inner.warm(schema)
     schemas = [first, second] * 3
     assert [declared(schema) for schema in schemas] == schemas
     for index, depends in enumerate([db, declared_rows(db)]):
         outer = shop.cache.cached(600, key=f"{prefix}:{index}", depends=depends)(lambda one: declared(one))
         assert [outer(schema) for schema in schemas] == schemas
-    assert "declared rows do not record the tenant" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -144,7 +145,7 @@ def test_schema_counts_in_a_hashed_key_and_after_set_config(shop, db):
     reads = CountedReads()
     with shop.connect() as connection:
 
-        @shop.cache.cached(600, ignore=["connection", "reads", "shop"], depends=db)
+        @shop.cache.cached(600, ignore=["connection", "reads", "shop"], schema="{schema}", depends=db)
         def name(schema, padding):
             connection.execute("SELECT set_config('search_path', %s, false)", [schema])
             return reads.loaded(shop.rows("TABLE own", connection)[0][0])
@@ -157,10 +158,10 @@ def test_schema_counts_in_a_hashed_key_and_after_set_config(shop, db):
 
 def test_declared_rows_are_cached_if_keys_identify_the_tenant(shop, cached):
     db = Database(shop.cache, shop.database.name, max_lag=MAX_LAG_S, keys_identify_tenant=True)
-    cached("own", "{schema}", declared_rows(db)).warm("acme")
+    cached("own", "any", declared_rows(db)).warm("acme")
 
 
 @pytest.mark.parametrize("is_automatic", [True, False])
 @pytest.mark.parametrize("relation", ["single", "acme.own"])
-def test_unique_or_qualified_name_needs_no_schema_in_the_key(db, cached, relation, is_automatic):
+def test_unique_or_qualified_name_needs_no_schema(db, cached, relation, is_automatic):
     cached(relation, "any", db if is_automatic else declared_rows(db)).warm("acme")

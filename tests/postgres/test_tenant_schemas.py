@@ -9,6 +9,7 @@ import sqlalchemy as sa
 from support.cached_reads import MAX_LAG_S, CountedReads
 from support.followed_database import FollowedDatabase
 
+from pycluster.client import UsageError
 from pycluster.client.patterns import Cache, Database
 from pycluster.client.patterns.freshness import checks
 
@@ -38,12 +39,17 @@ def process(tenants, monkeypatch):
     engine = sa.create_engine(tenants.dsn.replace("postgresql", "postgresql+psycopg"))
 
     def create(
-        table, how="SET search_path = {}, public", key="price:{schema}", is_automatic=False, **options
+        table,
+        how="SET search_path = {}, public",
+        key="price:{schema}",
+        is_automatic=False,
+        schema="{schema}",
+        **options,
     ):
         cache, reads = Cache(tenants.client, prefix=prefix), CountedReads()
         db = Database(cache, tenants.name, max_lag=MAX_LAG_S, **options)
 
-        @cache.cached(600, key=key, depends=db if is_automatic else [db.rows(table, id=1)])
+        @cache.cached(600, key=key, schema=schema, depends=db if is_automatic else [db.rows(table, id=1)])
         def price(schema):
             if how == "unwatched":
                 return reads.loaded(tenants.execute(f"SELECT price FROM {schema}.{table}")[0][0])
@@ -105,7 +111,7 @@ def test_ambiguous_name_is_not_cached_without_a_watched_connection(process, capl
 def test_outer_value_depends_on_the_tables_of_an_inner_hit(tenants, process):
     (db, inner), outer = process("product"), CountedReads()
     inner.warm("first")
-    cached = db._cache.cached(600, key="outer:first", depends=[db.rows("product")])
+    cached = db._cache.cached(600, key="outer:first", schema="first", depends=[db.rows("product")])
     outer.function = cached(lambda: outer.loaded(inner.function("first")))
     outer.warm()
     assert raise_price(tenants, db, "first.product") == outer.function()
@@ -124,48 +130,85 @@ def test_query_in_a_pipeline_is_cached_only_with_the_full_name(tenants, process)
         assert not any(reads.is_hit("stock") for _ in range(2))
 
 
-def test_query_in_a_pipeline_needs_the_schema_in_its_key(tenants, process):
+def test_query_in_a_pipeline_must_name_the_schema_of_a_repeated_table(tenants, process, caplog):
     db, reads = process("product")
     with db.watch(psycopg.connect(tenants.dsn, autocommit=True)) as connection:
 
-        def load():
+        def load(table):
             with connection.pipeline():
-                return reads.loaded(connection.execute("SELECT price FROM product").fetchall()[0][0])
+                return reads.loaded(connection.execute(f"SELECT price FROM {table}").fetchall()[0][0])
 
-        reads.function = lambda key: db._cache.get_or_load(
-            key, load, 600, depends=[db.rows("public.product")]
+        reads.function = lambda table: db._cache.get_or_load(
+            table, lambda: load(table), 600, schema="public", depends=[db.rows("public.product")]
         )
-        reads.warm("public")
-        assert not any(reads.is_hit("any") for _ in range(2))
+        reads.warm("public.product")
+        assert not any(reads.is_hit("product") for _ in range(2))
+    assert "the tenant's schema is unknown" in caplog.text
 
 
 @pytest.mark.parametrize("is_automatic", [True, False])
 @pytest.mark.parametrize("how", ["SET search_path = {}", "translate"])
-def test_key_without_the_schema_is_not_cached(process, caplog, how, is_automatic):
+def test_schema_in_the_key_is_not_cached_without_a_declaration(process, caplog, how, is_automatic):
     process("product", how, is_automatic=is_automatic)[1].warm("first")
-    _, reads = process("product", how, "price:first_second", is_automatic)
+    _, reads = process("product", how, is_automatic=is_automatic, schema=None)
     assert not any(reads.is_hit(schema) for schema in ("first", "first", "first", "second"))
-    assert "keys_identify_tenant=True" in caplog.text
+    assert 'schema="{tenant}"' in caplog.text
 
 
 @pytest.mark.parametrize("is_automatic", [True, False])
-@pytest.mark.parametrize("key", ["price:first-us", "price:us-first", "price:bob@first.com", "first:second"])
-def test_key_that_has_the_schema_by_accident_is_not_cached(process, key, is_automatic):
-    process("product", key="first.example.com", is_automatic=is_automatic)[1].warm("first")
-    _, reads = process("product", key=key, is_automatic=is_automatic)
-    assert not any(reads.is_hit("first") for _ in range(3))
+def test_load_that_reads_another_schema_than_it_declares_is_not_cached(process, caplog, is_automatic):
+    _, reads = process("product", is_automatic=is_automatic, schema="first")
+    reads.warm("first")
+    assert not any(reads.is_hit("second") for _ in range(3))
+    assert "names a different schema" in caplog.text
+
+
+def test_calls_with_one_key_and_different_schemas_share_no_result(process):
+    first, second = (process("product", key="any", is_automatic=True, schema=one)[1] for one in SCHEMAS[1:3])
+    first.warm("first")
+    assert not second.is_hit("second")
+
+
+def test_unchecked_result_is_not_served_to_a_function_without_a_schema(process):
+    process("product", is_automatic=True, schema=None, keys_identify_tenant=True)[1].warm("first")
+    assert not process("product", is_automatic=True, schema=None)[1].is_hit("first")
+
+
+def test_invalid_schema_raises_at_decoration(process):
+    db, _ = process("product")
+    for options, remedy in [
+        ({"key": "price", "depends": db}, r"add \{tenant\} to the key"),
+        ({"ignore": ["tenant"], "depends": db}, "remove 'tenant' from ignore"),
+        ({}, "add depends"),
+    ]:
+        with pytest.raises(UsageError, match=remedy):
+            db._cache.cached(600, schema="{tenant}", **options)(lambda tenant: tenant)
 
 
 @pytest.mark.parametrize("is_automatic", [True, False])
-def test_key_needs_no_schema_if_the_table_is_qualified_or_the_user_vouches_for_it(process, is_automatic):
-    process("first.product", key="qualified", is_automatic=is_automatic)[1].warm("second")
-    process("product", key="tenant:1", is_automatic=is_automatic, keys_identify_tenant=True)[1].warm("first")
+def test_function_needs_no_schema_if_the_table_is_qualified_or_the_user_vouches_for_it(process, is_automatic):
+    process("first.product", key="qualified", is_automatic=is_automatic, schema=None)[1].warm("second")
+    process("product", key="tenant:1", is_automatic=is_automatic, schema=None, keys_identify_tenant=True)[
+        1
+    ].warm("first")
 
 
 @pytest.mark.parametrize("is_automatic", [True, False])
-def test_outer_key_without_the_schema_of_an_inner_hit_is_not_cached(process, is_automatic):
+@pytest.mark.parametrize("schema", [None, "second"])
+def test_outer_call_without_the_schema_of_an_inner_hit_is_not_cached(process, is_automatic, schema):
     (db, inner), outer = process("product", is_automatic=is_automatic), CountedReads()
     inner.warm("first")
-    cached = db._cache.cached(600, key="outer", depends=db if is_automatic else [db.rows("product")])
+    cached = db._cache.cached(
+        600, key="outer:first", schema=schema, depends=db if is_automatic else [db.rows("product")]
+    )
+    outer.function = cached(lambda: outer.loaded(inner.function("first")))
+    assert not any(outer.is_hit() for _ in range(4))
+
+
+def test_outer_call_does_not_inherit_the_statement_that_keys_identify_the_tenant(process):
+    _, inner = process("product", is_automatic=True, schema=None, keys_identify_tenant=True)
+    inner.warm("first")
+    (db, _), outer = process("product"), CountedReads()
+    cached = db._cache.cached(600, key="outer", depends=db)
     outer.function = cached(lambda: outer.loaded(inner.function("first")))
     assert not any(outer.is_hit() for _ in range(4))

@@ -289,9 +289,12 @@ class Cache:
             request.loader_name = name_of_loader(loader)
         if depends:
             request.depend_on(
-                depends if isinstance(depends, DependencySource) else literal_dependencies(depends)
+                depends if isinstance(depends, DependencySource) else literal_dependencies(depends),
+                cache_policy.schema,
             )
             check_guard_without_dependencies(guard, bool(request.databases))
+        elif cache_policy.schema:
+            cache_policy.check_without_dependencies()
         if request.policy.background:
             check_background_without_dependencies(True, bool(request.databases))
             loader = pin_loader(loader, name_of_loader(loader))
@@ -338,6 +341,7 @@ class Cache:
         if not self.enabled:
             return dict(check_mapping(loader(names)))
         cache_policy = Policy.of(ttl, **policy)
+        cache_policy.check_without_dependencies()
         common = cache_policy, codec_of_loader(loader, cache_policy.version, many=True)
         request = {
             name: CacheRequest(

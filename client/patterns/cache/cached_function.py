@@ -131,6 +131,9 @@ class CachedFunction:
         self.has_dependencies = bool(self.selections or self._source)
         check_guard_without_dependencies(guard, self.has_dependencies)
         check_background_without_dependencies(policy.background, self.has_dependencies)
+        if not self.has_dependencies:
+            policy.check_without_dependencies()
+        self._schema = None if policy.schema is None else self._keys.schema_getter(policy.schema)
         if self._source is not None:
             self._source._install_hooks()
         if guard is not None:
@@ -195,17 +198,14 @@ class CachedFunction:
             passed_databases=passed,
             key_arguments=self._keys.key_arguments(args, kwargs) if self.has_dependencies else (),
         )
-        if self._source is not None:
-            request.depend_on(self._source)
-        elif self.selections:
-            request.depend_on(
-                tuple(
-                    [
-                        Dependency(tracker, selection, tuple([get(args, kwargs) for get in getters]))
-                        for tracker, selection, getters in self.selections
-                    ]
-                )
+        if self.has_dependencies:
+            depends = self._source or tuple(
+                [
+                    Dependency(tracker, selection, tuple([get(args, kwargs) for get in getters]))
+                    for tracker, selection, getters in self.selections
+                ]
             )
+            request.depend_on(depends, None if self._schema is None else self._schema(args, kwargs))
         return request
 
 

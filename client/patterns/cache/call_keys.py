@@ -13,7 +13,6 @@ from pycluster.client.patterns.cache.arguments import (
     PRIMITIVE_TYPES,
     NoEncodingError,
     encode_argument,
-    is_scalar_value,
     shorten,
 )
 from pycluster.client.patterns.cache.captured_variables import CapturedVariables
@@ -159,9 +158,22 @@ class CallKeys:
         return key, encode_variant(self._function.marks + marks, is_exclusive=is_exclusive)
 
     def key_arguments(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[object, ...]:
-        """Return the scalar arguments that are part of a call's key, which may be a digest of them."""
+        """Return the arguments that a call's key identifies, even if it is a digest of them."""
         bound = self._bind(args, kwargs)
-        return tuple([bound[name] for name in self._in_key if is_scalar_value(bound[name])])
+        if self._template is not None:
+            return self._template.values(bound)
+        return tuple([bound[name] for name in self._in_key])
+
+    def schema_getter(self, template: str) -> Callable[[tuple[Any, ...], Mapping[str, Any]], str]:
+        """Return a function that fills in ``schema``. Raises UsageError if the key omits a parameter."""
+        self._add_template(template)
+        for field in placeholder_names(template):
+            if (name := parameter_of(field)) not in self._in_key:
+                remedy = f"add {{{field}}} to the key" if self._template else f"remove {name!r} from ignore"
+                raise UsageError(
+                    f"schema {template!r} uses {name}, which the key of {self._function.text} omits; {remedy}"
+                )
+        return lambda args, kwargs: template.format_map(self._bind(args, kwargs))
 
     def tags(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the tags for a call."""

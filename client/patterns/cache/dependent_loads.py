@@ -11,14 +11,25 @@ from pycluster.client.patterns.cache.single_flight import InFlightLoad
 from pycluster.client.patterns.cache.tags import TAG_LIST_BYTES_MAX
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
+from pycluster.client.patterns.freshness.coverage import check_inner_schema
+from pycluster.client.patterns.freshness.dates import check_call_dates
 from pycluster.client.patterns.freshness.listing import listing_in
-from pycluster.client.patterns.freshness.loads import Load
-from pycluster.client.patterns.freshness.recording import Recording
+from pycluster.client.patterns.freshness.loads import Load, running_loads
+from pycluster.client.patterns.freshness.recording import Recording, check_inner_call
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource
 from pycluster.client.patterns.freshness.tracker import Feature, TransactionState
 from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.envelope import FINGERPRINT_LINE_BYTES, Entry, replace_tags
+
+
+def check_enclosing_loads(request: CacheRequest) -> None:
+    """Reject the caller's loads that cannot be stored if they use the result of this request."""
+    check_inner_call(request.databases)
+    if request.databases:
+        check_call_dates(request.key, request.key_arguments)
+        for load in running_loads.get():
+            check_inner_schema(load, request.databases, request.schema)
 
 
 def record(
@@ -43,7 +54,7 @@ def record(
         ttl_ms, name = policy.ttl_ms + policy.stale_ms, request.loader_name
         # The encoding belongs to the load, because it can evaluate a lazy query.
         with Recording(tracker, subscription, ttl_ms, name, request.key, new_runner()) as recording:
-            recording.arguments = request.key_arguments
+            _declare(recording, request)
             result, entry, fresh_ms = yield from load
         if entry is None or flight.is_private:
             return result, entry, fresh_ms
@@ -75,7 +86,7 @@ def call_loader(cache: Lookup, request: CacheRequest, step: CallLoader, flight: 
     known = [one for one in request.dependencies if resolves and one.tracker.subscription is not None]
     names = (one.selection.table for one in known)
     load = Load(names, request.loader_name, known if renewal else (), request.key)
-    load.arguments = request.key_arguments
+    _declare(load, request)
     flight.is_private = True  # it stays private if a check raises
     try:
         with load, contextlib.nullcontext() if flight.has_stale_inputs else loading():
@@ -108,6 +119,11 @@ def confirm_database(source: DependencySource, name: str, steps: Steps[Any]) -> 
                 tracker.warn_once(f"not caching the result of {load.name}, because {problem}")
             else:
                 tracker.is_confirmed = True
+
+
+def _declare(load: Load, request: CacheRequest) -> None:
+    load.arguments, load.schema = request.key_arguments, request.schema
+    load.has_fixed_dates = request.policy.fixed_dates
 
 
 def _verify_tables(

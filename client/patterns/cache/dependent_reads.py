@@ -22,6 +22,7 @@ from pycluster.client.patterns.freshness.checks import (
     plan_checks,
     plan_key_checks,
 )
+from pycluster.client.patterns.freshness.coverage import requires_schemas
 from pycluster.client.patterns.freshness.listing import EMPTY_LISTING, decode_listing, listing_in
 from pycluster.client.patterns.freshness.tracker import TransactionState
 from pycluster.client.patterns.steps.steps import SendAll, Steps
@@ -102,7 +103,7 @@ def _read(
         listing = listing_in(stored_tags(raw))
         if listing and listing != tags.listing:
             remember_listing(cache, request, listing)
-            request = _with_listing(request, listing)
+            request = _with_listing(request, tags, listing)
             if not (tags := request.tags).checks:
                 return ReadResult(raw)
             versions = yield SendAll(tags.read_commands)
@@ -130,16 +131,20 @@ def _with_checks(cache: Lookup, request: CacheRequest) -> Steps[CacheRequest]:
         except ClusterError as exc:
             cache.handle_read_error(exc, tracker.keys.subscription)
             return request
+    tags = request.tags
+    if not request.schema and any(map(requires_schemas, request.databases)):
+        # Accept only values whose loads were checked for a tenant's relations in the same way.
+        tags = tags.with_marks("no schema")
     if request.source is not None:
         last = request.checked
         is_known = last is not None and not last.is_superseded
         listing = last.tags.listing if last and is_known else cache.listings.get(request.key, EMPTY_LISTING)
-        listed = _with_listing(request, listing)
+        listed = _with_listing(request, tags, listing)
         request.checked = listed if listed.tags.checks else None
         return listed
     if any(map(schemas.is_ambiguous, request.dependencies)):
-        return (yield from _with_resolved_checks(cache, request))
-    last, tags = request.checked, request.tags
+        return (yield from _with_resolved_checks(cache, request, tags))
+    last = request.checked
     checks = plan_checks(request.dependencies, () if last is None else last.tags.checks)
     if not checks:
         return request
@@ -152,15 +157,16 @@ def _with_checks(cache: Lookup, request: CacheRequest) -> Steps[CacheRequest]:
         databases=request.databases,
         command=None if last is None else last.command,
         key_arguments=request.key_arguments,
+        schema=request.schema,
         loader_name=request.loader_name,
         counts=request.counts,
     )
     return checked
 
 
-def _with_listing(request: CacheRequest, listing: bytes) -> CacheRequest:
+def _with_listing(request: CacheRequest, tags: Tags, listing: bytes) -> CacheRequest:
     """Return the request with the checks of a listing. Without a follower, the copy has no listing."""
-    (tracker,), tags = request.databases, request.tags
+    (tracker,) = request.databases
     if (subscription := tracker.subscription) is None:
         name = shlex.quote(tracker.keys.name)
         tracker.warn_once(
@@ -178,14 +184,15 @@ def _with_listing(request: CacheRequest, listing: bytes) -> CacheRequest:
         databases=request.databases,
         source=request.source,
         key_arguments=request.key_arguments,
+        schema=request.schema,
         loader_name=request.loader_name,
         counts=request.counts,
     )
 
 
-def _with_resolved_checks(cache: Lookup, request: CacheRequest) -> Steps[CacheRequest]:
+def _with_resolved_checks(cache: Lookup, request: CacheRequest, tags: Tags) -> Steps[CacheRequest]:
     """Like :func:`_with_checks`, for the tables that the value's last loader has read."""
-    request.checked, tags = None, request.tags
+    request.checked = None
     if not (yield from cache.is_available(request.key)):
         return request
     try:

@@ -17,6 +17,7 @@ from pycluster.client.patterns.cache.arguments import (
     enum_repr,
     has_encoding,
     is_scalar,
+    is_scalar_value,
     qualified_name,
     shorten,
 )
@@ -102,6 +103,15 @@ class KeyTemplate:
         if len(texts) > 1 and self._is_ambiguous(texts):
             return key, encode_variant(f"{[len(text) for text in texts[:-1]]}{marks}", is_exclusive=True)
         return key, encode_variant(marks) if marks else b""
+
+    def values(self, arguments: Mapping[str, Any]) -> tuple[Any, ...]:
+        """Return the values of a call's placeholders. Of the formatted ones, only scalars are included."""
+        values = []
+        for field, parameter, conversion, spec, _ in self._placeholders:
+            value = arguments[field] if field == parameter else _FORMATTER.get_field(field, (), arguments)[0]
+            if not (conversion or spec) or is_scalar_value(value):
+                values.append(value)
+        return tuple(values)
 
     def _encode(self, field: str, value: Any) -> tuple[str, str]:
         """Return the text of a value, and marks that identify the value."""

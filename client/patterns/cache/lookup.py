@@ -24,7 +24,7 @@ from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import OutdatedResultError, PatternError, UnreadableValueError
 from pycluster.client.patterns.freshness import schemas
-from pycluster.client.patterns.freshness.loads import key_text, running_loads
+from pycluster.client.patterns.freshness.loads import running_loads
 from pycluster.client.patterns.freshness.recording import pass_outwards
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
@@ -83,7 +83,8 @@ class CacheRequest:
         loader_name: The name of the loader, for warnings and events.
         counts: The counters of the loader's function.
         passed_databases: The databases that the call's arguments connect to, if it has dependencies.
-        key_arguments: The scalar arguments in the key, if the value has dependencies.
+        key_arguments: The arguments that the key identifies, if the value has dependencies.
+        schema: The schema that the call has declared, or "".
         is_superseded: Whether the value has had other automatic dependencies than those in ``tags``.
         command: The GET command for the key, once a read has built it.
     """
@@ -104,6 +105,7 @@ class CacheRequest:
     is_superseded: bool = False
     passed_databases: tuple[str, ...] = ()
     key_arguments: tuple[object, ...] = ()
+    schema: str = ""
 
     @property
     def failure_variant(self) -> bytes:
@@ -119,8 +121,12 @@ class CacheRequest:
         """Identifies the calls that may share a near cache's copy with this one."""
         return self.tags.variant + self.results.local_variant
 
-    def depend_on(self, depends: tuple[Dependency, ...] | DependencySource) -> None:
-        """Set the dependencies of a new request."""
+    def depend_on(
+        self, depends: tuple[Dependency, ...] | DependencySource, schema: str | None = None
+    ) -> None:
+        """Set the dependencies of a new request. Only calls with the same ``schema`` get its value."""
+        if schema:
+            self.schema, self.tags = schema, self.tags.with_marks(f"schema {schema}")
         if isinstance(depends, tuple):
             self.dependencies, self.databases = depends, frozenset([one.tracker for one in depends])
         else:
@@ -373,8 +379,7 @@ class Lookup:
             UnreadableValueError: the entry is an unwritten value, which the loader cannot reproduce.
         """
         if running_loads.get():
-            key = key_text(request.key, request.key_arguments)
-            pass_outwards(key, request.tags.checks, request.source is not None, entry.tags)
+            pass_outwards(request.tags.checks, request.source is not None, entry.tags)
         try:
             value = self.decode_value(entry, request)
             if not entry.flags & FLAG_ERROR:

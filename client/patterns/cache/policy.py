@@ -34,6 +34,11 @@ class PolicySettings(TypedDict, total=False):
             that the loader calls has changed. The key stays the same. Default: None.
         compare_code: Whether a decorated function reloads the results of other code, such as its previous
             release. Pass False if different functions share results on purpose. Default: True.
+        schema: With ``depends``, the database schema in which the loader finds its tenant's tables. In
+            ``cached`` it is a template, such as ``"{tenant}"``, whose parameters must be in the key. Without
+            it, a result from a table or view whose name several schemas have is not stored.
+        fixed_dates: With ``depends=db``, declares that the dates and times in the loader's queries do not
+            come from the clock. Default: False, so a result is stored only if they are among its arguments.
     """
 
     stale: Duration
@@ -45,6 +50,8 @@ class PolicySettings(TypedDict, total=False):
     keep: Callable[[Any], Duration | bool]
     background: bool
     version: str | int | None
+    schema: str | None
+    fixed_dates: bool
     compare_code: bool
 
 
@@ -79,6 +86,8 @@ class Policy:
         background: Whether a refresh may run after its caller has returned.
         version: ``version`` as text, which is part of each result's fingerprint.
         compare_code: Whether a decorated function's results have a digest of its code.
+        schema: ``schema``, which may be a template.
+        fixed_dates: Whether the loader's dates and times are independent of the clock.
     """
 
     ttl_ms: int
@@ -93,6 +102,8 @@ class Policy:
     keep: Callable[[Any], Duration | bool] | None = None
     background: bool = False
     version: str | None = None
+    schema: str | None = None
+    fixed_dates: bool = False
     compare_code: bool = True
 
     @classmethod
@@ -110,6 +121,8 @@ class Policy:
         background: bool = False,
         version: str | int | None = None,
         compare_code: bool = True,
+        schema: str | None = None,
+        fixed_dates: bool = False,
     ) -> Policy:
         """Validate the caller's arguments and build a policy. Raises UsageError."""
         if callable(ttl):
@@ -122,6 +135,8 @@ class Policy:
             raise UsageError(f"early must be a finite number of at least 0, got {early}")
         if version is not None and not isinstance(version, str | int):
             raise UsageError(f"version must be a string or an integer, got {version!r}")
+        if schema is not None and not (schema and isinstance(schema, str)):
+            raise UsageError(f'schema must be a name or a template, such as "{{tenant}}", got {schema!r}')
         absent_ttl_ms = (
             None if absent_ttl is None else to_milliseconds(absent_ttl, "absent_ttl", allow_zero=True)
         )
@@ -139,8 +154,15 @@ class Policy:
             keep=keep,
             background=background,
             version=None if version is None else str(version),
+            schema=schema,
+            fixed_dates=fixed_dates,
             compare_code=compare_code,
         )
+
+    def check_without_dependencies(self) -> None:
+        """Raise UsageError if there is a ``schema``, which only a load with dependencies can verify."""
+        if self.schema is not None:
+            raise UsageError("schema has no effect without depends; add depends, or remove schema")
 
     def fresh_duration_ms(self, value: Any) -> int:
         """Return how long ``value`` stays fresh, or 0 if it should not be cached."""

@@ -43,7 +43,7 @@ from pycluster.client.patterns.freshness.loads import (
     running_loads,
     warn_about_unfollowed_input,
 )
-from pycluster.client.patterns.freshness.recording import check_inner_call, discard_recordings
+from pycluster.client.patterns.freshness.recording import discard_recordings
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.steps.deletion_queue import QUEUED
 from pycluster.client.patterns.steps.jitter import random_fraction
@@ -198,7 +198,7 @@ class ReadThrough(LoadAndStore):
         """
         started_at, guard = self.flights.tick(), request.guard
         if process_loads:
-            check_inner_call(request.databases)
+            dependent_loads.check_enclosing_loads(request)
         if first is not None:
             request, started_at = first.request, first.started_at
         elif request.databases:

@@ -87,6 +87,10 @@ class Tags:
         """Whether the validity of a value depends on other keys."""
         return bool(self.names or self.checks or self.listing)
 
+    def with_marks(self, marks: str) -> Tags:
+        """Return the same tags, with a variant that also has these marks."""
+        return Tags(self.prefix, self.names, extend_variant(self.variant, marks))
+
     def without_variant(self) -> Tags:
         """Return the tags alone. The variant is a prefix of their encoded versions."""
         return attrs.evolve(self, variant=b"") if self.variant else self

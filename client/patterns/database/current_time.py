@@ -1,4 +1,4 @@
-"""Detects a query that contains the current time.
+"""Detects a query that contains the current time as a number or as text.
 
 A time from after the start of a load cannot be one of its arguments. A time that is rounded to a second or a
 millisecond can, so it counts unless the key or an argument has it.
@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from pycluster.client.patterns.freshness.dates import flatten
 from pycluster.client.patterns.freshness.loads import Load
 
 _FIND_TIMES: Final = re.compile(
@@ -34,7 +35,8 @@ def reject_current_time(loads: Sequence[Load], sql: object, values: Iterable[obj
     """Reject each load that was running at a time that is in the query's text or parameters."""
     now, now_ns = datetime.datetime.now(datetime.UTC), time.monotonic_ns()
     text = sql.decode("latin-1") if isinstance(sql, bytes) else sql
-    readings = [one for value in (text, *values) for one in _readings(value, now)]
+    candidates = (one for one in (text, *values) if isinstance(one, (str, int, float)))
+    readings = [one for value in candidates for one in _readings(value, now)]
     for load in loads:
         elapsed_s = (now_ns - load.started_ns) / 1e9
         current = {
@@ -42,7 +44,7 @@ def reject_current_time(loads: Sequence[Load], sql: object, values: Iterable[obj
             for age_s, resolution_s in readings
             if -resolution_s / 2 <= age_s <= elapsed_s + resolution_s
         }
-        given = (one.age_s for value in (load.key, *load.arguments) for one in _readings(value, now))
+        given = (one.age_s for value in flatten([load.key, *load.arguments]) for one in _readings(value, now))
         if current and current.difference(given):
             load.reject(
                 "it passes the current time to a query, so it can change without a commit; pass a rounded "

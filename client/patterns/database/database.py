@@ -53,9 +53,8 @@ class Database[Done](DependencySource):
             ``ClusterCache``, cached functions always run their body.
         name: The follower's ``--name``, which defaults to the name of the database.
         max_lag: The bound on staleness, in seconds or as a timedelta. At least 0.5 s.
-        keys_identify_tenant: States that every key identifies its tenant, for example by an ID. By default, a
-            result from a table that several followed schemas have is cached only if the query qualifies the
-            table, or the key contains the schema's name as a word.
+        keys_identify_tenant: States that every key identifies its tenant, for example by Django's
+            ``KEY_FUNCTION``, so that no function needs ``schema=``. Nothing checks this statement.
 
     Raises:
         UsageError: an argument is invalid.

@@ -3,12 +3,11 @@
 import datetime
 import decimal
 import uuid
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pycluster.client.patterns.database.relations import Reads
 from pycluster.client.patterns.freshness.column_values import Kind
-from pycluster.client.patterns.freshness.coverage import TENANT_TAG_SUFFIX
 from pycluster.client.patterns.freshness.recording import Keys, group_keys
 from pycluster.client.patterns.freshness.rows import Dependency, Selection
 from pycluster.client.patterns.freshness.subscription import DEFINITIONS, FollowedTable, Subscription
@@ -63,14 +62,6 @@ def dependency_keys(
                 yield from ((prefix + tag, index), (prefix + table.all_rows_tag, index))
 
     return group_keys(pairs())
-
-
-def with_tenant_tags(subscription: Subscription, keys: Keys, relations: Collection[str]) -> Keys:
-    """Add the tenant tags of these relations, in a partition that a hit reads anyway."""
-    if not (keys and relations):
-        return keys
-    prefix = subscription.prefixes[index := min(keys)]
-    return {**keys, index: [*keys[index], *(prefix + one.encode() + TENANT_TAG_SUFFIX for one in relations)]}
 
 
 def ddl_keys(subscription: Subscription, tables: Followed) -> Keys:

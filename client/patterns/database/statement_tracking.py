@@ -8,7 +8,7 @@ import collections
 import contextlib
 import json
 import time
-from collections.abc import Generator, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Hashable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -30,7 +30,6 @@ from pycluster.client.patterns.database.statement_tags import (
     ddl_keys,
     dependency_keys,
     followed_tables,
-    with_tenant_tags,
 )
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
 from pycluster.client.patterns.freshness.coverage import (
@@ -39,6 +38,7 @@ from pycluster.client.patterns.freshness.coverage import (
     check_tenant,
     check_unresolved,
 )
+from pycluster.client.patterns.freshness.dates import check_query_dates, flatten
 from pycluster.client.patterns.freshness.loads import Load, enclosing_loads
 from pycluster.client.patterns.freshness.recording import (
     ROW_TAGS_MAX,
@@ -115,8 +115,9 @@ def track(
                 "its loader has used a transaction that is not READ COMMITTED, or that may have written"
             )
         if running:
-            conditions, values = equalities.take(sql, parameters), _flatten(parameters)
+            conditions, values = equalities.take(sql, parameters), flatten(parameters)
             _check(watched, running, references.doubt or _parameter_doubt(values, conditions.texts))
+            check_query_dates(sql, values)
             reject_current_time(running, sql, values)
             if running := recordings():
                 return (yield from statement.record(running, conditions.selections))
@@ -124,7 +125,7 @@ def track(
 
 
 def check_text(load: Load, tracker: FreshnessTracker, references: References) -> None:
-    """Check a load's declared rows and its key against a statement whose names cannot be looked up."""
+    """Check a load's declared rows and schema against a statement whose names cannot be looked up."""
     check_declared_names(load, tracker, references.relations)
     for schema, name in sorted(references.functions):
         if schema not in ("", "pg_catalog") or name not in READ_ONLY_NAMES | RESERVED | {"copy"}:
@@ -178,16 +179,6 @@ def _check(watched: WatchedConnection, running: Sequence[Recording], doubt: str)
         raise UncacheableError(doubt)
 
 
-def _flatten(parameters: object) -> list[Any]:
-    values: list[Any] = list(parameters.values()) if isinstance(parameters, Mapping) else [parameters]
-    for value in values:
-        if isinstance(value, (list, tuple)) or type(value).__name__.endswith("Multirange"):
-            values += value
-        elif hasattr(type(value), "lower_inc"):  # each driver has its own class for ranges
-            values += value.lower, value.upper
-    return values
-
-
 def _parameter_doubt(values: Sequence[object], texts: Sequence[object]) -> str:
     exempt = collections.Counter(one for one in texts if isinstance(one, str))
     for value in values:
@@ -200,19 +191,14 @@ def _parameter_doubt(values: Sequence[object], texts: Sequence[object]) -> str:
     return ""
 
 
-def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> list[str]:
-    """Check the relations whose schema the session has chosen. Return those that need a tenant tag."""
-    chosen = [
-        one
-        for one in reads.named
-        if one.is_unqualified or one.name.partition(".")[0] in load.translated_schemas
-    ]
+def _check_tenants(load: Load, tracker: FreshnessTracker, reads: Reads) -> None:
+    """Check the relations whose schema the session has chosen."""
     # The lookup can be a minute old, and the follower's list can lag behind a new lookup.
     listed = () if tracker.subscription is None else tracker.subscription.tenant_relations
-    repeated = [one.name for one in chosen if one.is_repeated or one.name.partition(".")[2] in listed]
-    for one in chosen:
-        check_tenant(load, tracker, [one.name], is_repeated=one.name in repeated)
-    return repeated
+    for one in reads.named:
+        schema, _, name = one.name.partition(".")
+        if one.is_unqualified or schema in load.translated_schemas:
+            check_tenant(load, tracker, [one.name], is_repeated=one.is_repeated or name in listed)
 
 
 def _is_connected_to(watched: WatchedConnection, subscription: Subscription | None) -> bool:
@@ -231,7 +217,7 @@ class _Statement:
         self._path: tuple[str, ...] = ()
 
     def check_declared(self, can_query: bool) -> Actions[None]:
-        """Compare the statement's tables with the declared rows and the key of each enclosing load."""
+        """Compare the statement's tables with the declared rows and schema of each enclosing load."""
         loads = [load for load in enclosing_loads() if load.declared and not load.problem]
         if not loads or not (self._references.relations or self._references.operators):
             return
@@ -268,9 +254,9 @@ class _Statement:
         def resolve() -> Actions[tuple[_Shape, Followed, Keys]]:
             shape = yield from self._shape(key)
             tables = followed_tables(shape.reads, subscription)
-            tenants = {name for one in running for name in _check_tenants(one, one.tracker, shape.reads)}
-            keys = dependency_keys(last.tracker, subscription, tables, found)
-            return shape, tables, with_tenant_tags(subscription, keys, tenants)
+            for one in running:
+                _check_tenants(one, one.tracker, shape.reads)
+            return shape, tables, dependency_keys(last.tracker, subscription, tables, found)
 
         shape, tables, keys = yield from resolve()
         if not tables and "set_config" in self._references.words:

@@ -46,7 +46,9 @@ class Load:
         key: The full key of the value.
 
     Attributes:
-        arguments: The scalar arguments in the key.
+        arguments: The arguments that the key identifies.
+        schema: The schema that the call has declared, or "".
+        has_fixed_dates: Whether the call has declared that its dates do not come from the clock.
         trackers: The databases whose tables the stored value will depend on.
         translated_schemas: The schemas that SQLAlchemy's ``schema_translate_map`` has put into queries.
         started_ns: The start, on the monotonic clock.
@@ -69,6 +71,7 @@ class Load:
     ) -> None:
         self.name, self.declared, self.key = name, declared, key
         self.arguments: Sequence[object] = ()
+        self.schema, self.has_fixed_dates = "", False
         self.trackers = {one.tracker for one in declared}
         self.translated_schemas: set[str] = set()
         self.tables: dict[str, set[str]] = {name: set() for name in names}
@@ -155,11 +158,6 @@ class Load:
         if self.has_unknown_standby and not subscription.replicas:
             return False
         return all(server in subscription.replicas for server in self.standbys.values())
-
-
-def key_text(key: str, arguments: Iterable[object]) -> str:
-    """Return a key followed by its string arguments, because a long key has only their digest."""
-    return ":".join([key, *(one for one in arguments if isinstance(one, str))])
 
 
 def calling_line() -> str:

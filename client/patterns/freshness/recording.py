@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies, plan_key_checks
-from pycluster.client.patterns.freshness.coverage import check_inner_value
+from pycluster.client.patterns.freshness.coverage import check_inner_tables
 from pycluster.client.patterns.freshness.listing import decode_listing, encode_listing, listing_in
 from pycluster.client.patterns.freshness.loads import (
     Load,
@@ -197,13 +197,10 @@ def discard_recordings() -> None:
         recording.is_outdated = True
 
 
-def pass_outwards(
-    key: str, checks: Sequence[PartitionCheck], is_automatic: bool, encoded_tags: bytes
-) -> None:
+def pass_outwards(checks: Sequence[PartitionCheck], is_automatic: bool, encoded_tags: bytes) -> None:
     """Make the caller's recordings depend on a value that another load has produced, and check its tables.
 
     Args:
-        key: The value's :func:`key_text`.
         checks: The checks of the call that got the value.
         is_automatic: Whether that call has automatic dependencies.
         encoded_tags: The value's tag list.
@@ -217,9 +214,10 @@ def pass_outwards(
             keys: Keys = {one.partition: one.keys[1:] for one in checks if one.subscription == subscription}
             if is_automatic:
                 keys = decode_listing(subscription, listing)
-            prefixes = subscription.prefixes
-            tags = [one.removeprefix(prefixes[index]) for index, group in keys.items() for one in group]
-            check_inner_value(load, tracker, key, tags)
+            if load.declared:
+                prefixes = subscription.prefixes
+                tags = [one.removeprefix(prefixes[index]) for index, group in keys.items() for one in group]
+                check_inner_tables(load, subscription, tags)
             if isinstance(load, Recording) and load.is_active:
                 if keys and (is_automatic or len(keys) == len(checks)):
                     load.add_input(Input(keys, listing, encoded_tags))

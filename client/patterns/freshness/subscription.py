@@ -4,6 +4,7 @@ Tags are divided into *partitions*. All keys of a partition are in one hash slot
 and slot migration keep a partition's tags consistent with its lease.
 """
 
+import collections
 import functools
 import hashlib
 import json
@@ -210,15 +211,8 @@ class Subscription:
     @functools.cached_property
     def repeated_names(self) -> frozenset[str]:
         """The names without a schema that tables in several schemas have."""
-        return frozenset(name for name, schemas in self.schemas_by_name.items() if len(schemas) > 1)
-
-    @functools.cached_property
-    def schemas_by_name(self) -> Mapping[str, set[str]]:
-        """For each name without a schema, the schemas that have a followed table of that name."""
-        schemas: dict[str, set[str]] = {}
-        for schema, _, name in (one.name.partition(".") for one in self.tables):
-            schemas.setdefault(name, set()).add(schema)
-        return schemas
+        counts = collections.Counter(name.partition(".")[2] for name in {one.name for one in self.tables})
+        return frozenset(name for name, count in counts.items() if count > 1)
 
     @functools.cached_property
     def tenant_relations(self) -> Collection[str]:
