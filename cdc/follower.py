@@ -30,8 +30,8 @@ from pycluster.cdc.session import CACHE_BUDGET, Session
 from pycluster.cdc.status import StatusReporter
 from pycluster.cdc.stream import ReplicationStream, describe_blocker
 from pycluster.client import Cluster, ClusterError
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.freshness.subscription import Subscription
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.runtime import clock
 from pycluster.runtime.backoff import ExponentialBackoff
 

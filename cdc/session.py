@@ -21,7 +21,7 @@ from pycluster.cdc.server_watch import ServerWatch
 from pycluster.cdc.status import StatusReporter
 from pycluster.cdc.stream import ReplicationStream
 from pycluster.client.errors import AuthenticationError, ClusterError, NoPermissionError
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.client.routing.circuit_breaker import RetryBudget
 

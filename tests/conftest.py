@@ -119,5 +119,5 @@ def _restoring_process_state() -> Iterator[None]:
     root.setLevel(level)
     root.handlers[:] = log_handlers
     logging.captureWarnings(False)
-    if queue := sys.modules.get("pycluster.client.patterns.steps.deletion_queue"):
+    if queue := sys.modules.get("pycluster.client.patterns.drivers.deletion_queue"):
         queue.DELETIONS.reset()  # a later server may have the same port

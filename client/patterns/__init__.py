@@ -6,6 +6,7 @@ lazy from pycluster.client.patterns.cache.async_guard import AsyncPenetrationGua
 lazy from pycluster.client.patterns.cache.cache import Cache, Cached
 lazy from pycluster.client.patterns.cache.guard import PenetrationGuard
 lazy from pycluster.client.patterns.database.database import Database
+lazy from pycluster.client.patterns.drivers.dropped import dropped_invalidations
 lazy from pycluster.client.patterns.errors import (
     JournalFullError,
     LoadFailedError,
@@ -39,7 +40,6 @@ lazy from pycluster.client.patterns.spreading.async_spread_keys import AsyncSpre
 lazy from pycluster.client.patterns.spreading.ring import Ring
 lazy from pycluster.client.patterns.spreading.ring_client import RingClient
 lazy from pycluster.client.patterns.spreading.spread_keys import SpreadKeys
-lazy from pycluster.client.patterns.steps.dropped import dropped_invalidations
 lazy from pycluster.client.patterns.values.serializers import JSON, MSGPACK, PICKLE, Serializer
 lazy from pycluster.client.patterns.writing.async_changes import AsyncChanges
 lazy from pycluster.client.patterns.writing.async_write_through import AsyncWriteThrough

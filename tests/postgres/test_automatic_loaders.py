@@ -155,7 +155,7 @@ def test_async_loader_is_tracked(shop, cache_cluster, source):
         if source in ("sqlalchemy", "asyncpg"):
             await engine.dispose()
 
-    with mock.patch("pycluster.client.patterns.steps.runners.LOOP_TIMEOUT_S", 60):
+    with mock.patch("pycluster.client.patterns.drivers.runners.LOOP_TIMEOUT_S", 60):
         anyio.run(main, backend="trio" if source == "trio thread" else "asyncio")
 
 

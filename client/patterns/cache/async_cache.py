@@ -35,13 +35,13 @@ from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.cache.unwritten import delete_outdated
 from pycluster.client.patterns.cache.verification import HitVerifier
+from pycluster.client.patterns.drivers.async_driver import AsyncDriver
+from pycluster.client.patterns.drivers.dropped import record_dropped
 from pycluster.client.patterns.freshness.loads import process_loads
 from pycluster.client.patterns.freshness.recording import check_plain_read
 from pycluster.client.patterns.freshness.rows import DependencySource, Rows, literal_dependencies
 from pycluster.client.patterns.near.async_near_cache import AsyncNearCache
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.async_driver import AsyncDriver
-from pycluster.client.patterns.steps.dropped import record_dropped
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import OutagePolicy
@@ -511,7 +511,7 @@ class AsyncCache:
     def _delete_later(self, full_key: str, error: Exception) -> None:
         """Queue a failed deletion whose error no caller receives."""
         with defer_forks():
-            from pycluster.client.patterns.steps.deletion_replay import queue_deletions
+            from pycluster.client.patterns.drivers.deletion_replay import queue_deletions
 
         record_dropped(queue_deletions(self._driver.client, [full_key], delete_outdated), error)
         if self.near is not None:
@@ -530,4 +530,4 @@ class AsyncCache:
         await self._driver.close()
 
 
-preload_for_c_forks("patterns.steps.deletion_replay")
+preload_for_c_forks("patterns.drivers.deletion_replay")

@@ -9,6 +9,7 @@ from pycluster.client.patterns.cache.dependent_reads import remember_listing
 from pycluster.client.patterns.cache.lookup import CacheRequest, Lookup, Result
 from pycluster.client.patterns.cache.single_flight import InFlightLoad
 from pycluster.client.patterns.cache.tags import TAG_LIST_BYTES_MAX
+from pycluster.client.patterns.drivers.runners import Runner
 from pycluster.client.patterns.freshness import schemas
 from pycluster.client.patterns.freshness.checks import is_in_load, is_in_transaction, loading
 from pycluster.client.patterns.freshness.coverage import check_inner_schema
@@ -18,7 +19,6 @@ from pycluster.client.patterns.freshness.loads import Load, running_loads
 from pycluster.client.patterns.freshness.recording import Recording, check_inner_call
 from pycluster.client.patterns.freshness.rows import Dependency, DependencySource
 from pycluster.client.patterns.freshness.tracker import Feature, TransactionState
-from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.envelope import FINGERPRINT_LINE_BYTES, Entry, replace_tags
 

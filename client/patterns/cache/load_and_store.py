@@ -22,7 +22,7 @@ from pycluster.client.patterns.cache.single_flight import (
     LoadOutcome,
 )
 from pycluster.client.patterns.cache.tags import Tags
-from pycluster.client.patterns.steps.runners import Runner
+from pycluster.client.patterns.drivers.runners import Runner
 from pycluster.client.patterns.steps.steps import CallLoader, Steps
 from pycluster.client.patterns.values.envelope import FLAG_ERROR, Entry
 from pycluster.runtime import clock

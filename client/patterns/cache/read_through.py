@@ -37,6 +37,7 @@ from pycluster.client.patterns.cache.single_flight import (
     InFlightLoads,
     LoadOutcome,
 )
+from pycluster.client.patterns.drivers.deletion_queue import QUEUED
 from pycluster.client.patterns.errors import LoadFailedError, LoadTimeoutError
 from pycluster.client.patterns.freshness.loads import (
     process_loads,
@@ -45,7 +46,6 @@ from pycluster.client.patterns.freshness.loads import (
 )
 from pycluster.client.patterns.freshness.recording import discard_recordings
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.deletion_queue import QUEUED
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.steps import (
     CallLoader,

@@ -32,6 +32,7 @@ from pycluster.client.patterns.database.statement_tags import (
     followed_tables,
 )
 from pycluster.client.patterns.database.watched_connection import WatchedConnection
+from pycluster.client.patterns.drivers.runners import LoopUnavailableError, Runner
 from pycluster.client.patterns.freshness.coverage import (
     check_declared,
     check_declared_names,
@@ -53,7 +54,6 @@ from pycluster.client.patterns.freshness.recording import (
 from pycluster.client.patterns.freshness.rows import Selection
 from pycluster.client.patterns.freshness.subscription import Subscription
 from pycluster.client.patterns.freshness.tracker import FreshnessTracker
-from pycluster.client.patterns.steps.runners import LoopUnavailableError, Runner
 from pycluster.client.patterns.steps.steps import Steps
 
 SHAPES_MAX: Final = 1_024

@@ -15,7 +15,7 @@ from typing import Any, Final
 import attrs
 
 from pycluster.client.errors import NoPermissionError, raise_first_error
-from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.patterns.drivers.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import same_slot_key
 from pycluster.client.patterns.steps.scripts import Script, is_refused
 from pycluster.client.patterns.steps.steps import SendAll, Steps

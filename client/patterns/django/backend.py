@@ -41,8 +41,8 @@ from pycluster.client.patterns.django.suppressed_adds import (
     forget_after,
     record_suppressed_add,
 )
-from pycluster.client.patterns.steps.deletion_queue import Delete, is_queued
-from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.patterns.drivers.deletion_queue import Delete, is_queued
+from pycluster.client.patterns.drivers.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import key_text
 from pycluster.client.patterns.steps.outages import AnyCluster, OutagePolicy, is_available
 from pycluster.client.patterns.steps.scan_deletion import DELETE_BATCH_SIZE, ScanDeletion, escape_glob
@@ -51,7 +51,7 @@ from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
 lazy from pycluster.client.async_cluster import AsyncCluster
 lazy from pycluster.client.cluster import Cluster
-lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+lazy from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 
 type OnSuppressed = Callable[[AnyCluster, ClusterError], object]
 
@@ -427,7 +427,7 @@ def _queue(
 ) -> int:
     """Queue deletions, and return the number of those that the queue has rejected."""
     with defer_forks():
-        from pycluster.client.patterns.steps.deletion_replay import queue_deletions
+        from pycluster.client.patterns.drivers.deletion_replay import queue_deletions
 
     try:
         return queue_deletions(client, keys, delete, is_write=is_write, called_us=called_us)

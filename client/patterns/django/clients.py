@@ -20,8 +20,8 @@ lazy from pycluster.client.async_cluster import AsyncCluster
 lazy from pycluster.client.cluster import Cluster
 lazy from pycluster.client.patterns.cache.async_cache import AsyncCache
 lazy from pycluster.client.patterns.cache.cache import Cache
-lazy from pycluster.client.patterns.steps.async_driver import AsyncDriver
-lazy from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+lazy from pycluster.client.patterns.drivers.async_driver import AsyncDriver
+lazy from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 
 SPARE_CACHES_MAX: Final = 8
 """Limits the caches that are kept for future event loops. One garbage collection can finish many loops."""
@@ -76,14 +76,14 @@ class Clients:
     def _add_blocking(self, config: ClientConfig) -> BlockingDriver:
         with defer_forks():
             from pycluster.client.cluster import Cluster
-            from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+            from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 
         return self._add(self._blocking, BlockingDriver, Cluster, config)
 
     def _add_async(self, config: ClientConfig) -> AsyncDriver:
         with defer_forks():
             from pycluster.client.async_cluster import AsyncCluster
-            from pycluster.client.patterns.steps.async_driver import AsyncDriver
+            from pycluster.client.patterns.drivers.async_driver import AsyncDriver
 
         return self._add(self._async, AsyncDriver, AsyncCluster, config)
 

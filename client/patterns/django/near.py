@@ -12,11 +12,11 @@ from pycluster.client.errors import UsageError
 from pycluster.client.patterns.cache.tags import Tags, tags_in
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.near_registry import NEAR_CACHES, drop_copies
+from pycluster.client.patterns.drivers.deletion_queue import is_queued
 from pycluster.client.patterns.errors import UnreadableValueError
 from pycluster.client.patterns.near.near_cache import NearCache
 from pycluster.client.patterns.near.state import Client, Decode, NearSettings, PendingCopy
 from pycluster.client.patterns.near.store import MISSING
-from pycluster.client.patterns.steps.deletion_queue import is_queued
 from pycluster.client.patterns.values.envelope import (
     FLAG_COMPRESSED,
     FOREVER_MS,

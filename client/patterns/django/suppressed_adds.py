@@ -8,7 +8,7 @@ import math
 from collections.abc import Iterable
 from typing import Final
 
-from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.patterns.drivers.dropped import record_dropped
 from pycluster.client.patterns.steps.steps import Steps
 from pycluster.runtime import clock
 

@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from pycluster.client.patterns.drivers.runners import Runner
 from pycluster.client.patterns.freshness.checks import PartitionCheck, encode_dependencies, plan_key_checks
 from pycluster.client.patterns.freshness.coverage import check_inner_tables
 from pycluster.client.patterns.freshness.listing import decode_listing, encode_listing, listing_in
@@ -26,7 +27,6 @@ from pycluster.client.patterns.freshness.subscription import (
     Subscription,
 )
 from pycluster.client.patterns.freshness.tracker import Feature, FreshnessTracker, raise_errors
-from pycluster.client.patterns.steps.runners import Runner
 from pycluster.client.patterns.steps.steps import SendAll, Steps
 from pycluster.client.patterns.steps.versions import create_versions
 

@@ -3,8 +3,8 @@
 from typing import Any
 
 from pycluster.client.async_cluster import AsyncCluster
+from pycluster.client.patterns.drivers.async_driver import AsyncDriver
 from pycluster.client.patterns.limits.algorithms import Limiter, Permit, sliding_window, token_bucket
-from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage
 

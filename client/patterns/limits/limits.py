@@ -4,8 +4,8 @@
 from typing import Any
 
 from pycluster.client.cluster import Cluster
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.limits.algorithms import Limiter, Permit, sliding_window, token_bucket
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage
 

@@ -14,13 +14,13 @@ from pycluster.client.connections.gevent_support import ThreadLocal
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import fork_generation
 from pycluster.client.key_names import describe_key
+from pycluster.client.patterns.drivers.async_driver import AsyncDriver
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
+from pycluster.client.patterns.drivers.renewer import RENEWER, RETRIES_PER_INTERVAL, renewal_client
 from pycluster.client.patterns.errors import LockError, LockLostError
 from pycluster.client.patterns.locks.locking import Held, LockSteps
-from pycluster.client.patterns.steps.async_driver import AsyncDriver
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
-from pycluster.client.patterns.steps.renewer import RENEWER, RETRIES_PER_INTERVAL, renewal_client
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)

@@ -6,6 +6,7 @@ from typing import Any
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.patterns.cache.counts import CacheCounters
+from pycluster.client.patterns.drivers.async_driver import AsyncDriver
 from pycluster.client.patterns.semantic.entries import (
     Algorithm,
     AsyncEmbedder,
@@ -14,7 +15,6 @@ from pycluster.client.patterns.semantic.entries import (
     check_threshold,
     pack_embedding,
 )
-from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps

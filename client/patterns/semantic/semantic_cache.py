@@ -6,6 +6,7 @@ from typing import Any
 
 from pycluster.client.cluster import Cluster
 from pycluster.client.patterns.cache.counts import CacheCounters
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.semantic.entries import (
     Algorithm,
     Embedder,
@@ -14,7 +15,6 @@ from pycluster.client.patterns.semantic.entries import (
     check_threshold,
     pack_embedding,
 )
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.outages import OutagePolicy
 from pycluster.client.patterns.steps.steps import Steps

@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.errors import ResponseError, UsageError, raise_first_error
+from pycluster.client.patterns.drivers.async_driver import AsyncDriver
 from pycluster.client.patterns.near.hot_keys import HOT_KEYS_COMMAND, HotKeys
 from pycluster.client.patterns.spreading.counts import SpreadCounts
-from pycluster.client.patterns.steps.async_driver import AsyncDriver
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.keys import bytes_as_text

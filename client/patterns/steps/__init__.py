@@ -1,1 +1,1 @@
-"""The sans-I/O steps that patterns yield, and the drivers that execute them."""
+"""The sans-I/O steps that patterns yield, and the sequences of steps that several patterns share."""

@@ -23,8 +23,8 @@ from support.waiting import wait_until
 from pycluster.client import Cluster
 from pycluster.client.errors import FREE_CONNECTION, DeadlineExceededError
 from pycluster.client.patterns.django import ClusterCache, lock
-from pycluster.client.patterns.steps.deletion_queue import is_queued
-from pycluster.client.patterns.steps.renewer import RENEWER
+from pycluster.client.patterns.drivers.deletion_queue import is_queued
+from pycluster.client.patterns.drivers.renewer import RENEWER
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 LOCK_TTL_S = 2

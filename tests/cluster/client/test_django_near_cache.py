@@ -31,9 +31,9 @@ from pycluster.client.patterns.django import ClusterCache, clear_script, near
 from pycluster.client.patterns.django import cache as cache_module
 from pycluster.client.patterns.django.near_registry import NEAR_CACHES
 from pycluster.client.patterns.django.options import _parsed
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.near.store import MISSING
 from pycluster.client.patterns.near.tracking import TrackingConnection
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 EVERY_KEY = {"hot_reads": 0, "bound": 600}

@@ -21,8 +21,8 @@ from pycluster.client.errors import DeadlineExceededError
 from pycluster.client.executors.exchange import RoundTrip, run_round_trips
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
-from pycluster.client.patterns.steps import deletion_replay
-from pycluster.client.patterns.steps.deletion_queue import QUEUED
+from pycluster.client.patterns.drivers import deletion_replay
+from pycluster.client.patterns.drivers.deletion_queue import QUEUED
 from pycluster.client.patterns.steps.steps import read_request, write_request
 from pycluster.client.routing import circuit_breaker
 from pycluster.client.routing.circuit_breaker import RetryBudget

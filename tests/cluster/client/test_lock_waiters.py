@@ -14,9 +14,9 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncLock, Cache, Lock, LockLostError
+from pycluster.client.patterns.drivers.renewer import RENEWER
 from pycluster.client.patterns.locks import locking
 from pycluster.client.patterns.steps import waiters
-from pycluster.client.patterns.steps.renewer import RENEWER
 from pycluster.client.patterns.steps.steps import Send, blocking_request
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 

@@ -24,8 +24,8 @@ from support.waiting import wait_until
 from pycluster.client import AsyncCluster, Cluster, ClusterError, DeadlineExceededError
 from pycluster.client.patterns import AsyncCache, AsyncWriteThrough, Cache, dropped_invalidations
 from pycluster.client.patterns.django import ClusterCache, add_markers, plain_values, suppressed_adds
-from pycluster.client.patterns.steps import deletion_queue, deletion_replay
-from pycluster.client.patterns.steps.deletion_queue import DELETIONS, QUEUED, target_of
+from pycluster.client.patterns.drivers import deletion_queue, deletion_replay
+from pycluster.client.patterns.drivers.deletion_queue import DELETIONS, QUEUED, target_of
 from pycluster.client.patterns.steps.steps import Sleep, Steps
 from pycluster.client.routing import circuit_breaker
 
@@ -572,7 +572,7 @@ import os, sys, time
 from django.conf import settings
 settings.configure()
 from pycluster.client.patterns.django import ClusterCache
-from pycluster.client.patterns.steps import deletion_queue
+from pycluster.client.patterns.drivers import deletion_queue
 cache = ClusterCache(sys.argv[1], {{"KEY_PREFIX": sys.argv[2], "OPTIONS": {{"ignore_exceptions": True}}}})
 cache._client.breaker.trip("key")
 deletion_queue.EXIT_WAIT_MS = int(sys.argv[3])

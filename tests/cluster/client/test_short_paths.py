@@ -12,7 +12,7 @@ from pycluster.client import Cluster
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Cache
 from pycluster.client.patterns.django import ClusterCache
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.values.envelope import FOREVER_MS
 
 KEYS = ["plain", 7, (1,), b"bytes", "é", "no\u00a0break", "a b", "a\n", "\x7f", "x" * 247, "x" * 248]

@@ -18,7 +18,7 @@ from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.connections.readiness import READABLE, wait_ready
 from pycluster.client.errors import DeadlineExceededError, ProtocolError, WrongTypeError
 from pycluster.client.executors.transport import Transport
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.steps.steps import read_request, write_request
 from pycluster.client.protocol.fan_out import CHUNK_BYTES_MAX, FanOut

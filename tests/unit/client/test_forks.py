@@ -25,9 +25,9 @@ RESET_LOCKS = {
     "patterns/near/state.py",
     "patterns/near/store.py",
     "patterns/near/tracking.py",
-    "patterns/steps/blocking_driver.py",
-    "patterns/steps/deletion_queue.py",
-    "patterns/steps/dropped.py",
+    "patterns/drivers/blocking_driver.py",
+    "patterns/drivers/deletion_queue.py",
+    "patterns/drivers/dropped.py",
     "pubsub/subscriptions.py",
 }
 """The files whose locks a forked child replaces or never uses."""
@@ -81,7 +81,7 @@ CASES = {
     },
     "renewals without MADV_WIPEONFORK": {
         "setup": "mmap.MAP_PRIVATE = mmap.MAP_SHARED  # the kernel then rejects the advice\n"
-        "from pycluster.client.patterns.steps.renewer import RENEWER\n"
+        "from pycluster.client.patterns.drivers.renewer import RENEWER\n"
         "renewed = threading.Event(); RENEWER.start(renewed, threading.Event.set, 60_000, 1); renewed.wait()",
         "lock": "threading.Lock()",
         "while_held": FOREVER,
@@ -113,7 +113,7 @@ def test_renewer_leaves_no_waiter_in_the_interpreter_of_a_child():
     program = """
 import _thread, ctypes, json, os, signal, threading, types
 from support import forks
-from pycluster.client.patterns.steps import renewer
+from pycluster.client.patterns.drivers import renewer
 forks.ctypes = types.SimpleNamespace(
     PyDLL=ctypes.PyDLL, pythonapi=types.SimpleNamespace(_PyParkingLot_AfterFork=int)
 )
@@ -139,7 +139,7 @@ def test_renewer_leaves_no_thread_for_a_fork_by_uwsgi():
     program = """
 import sys, threading, time, types
 sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 0)
-from pycluster.client.patterns.steps import renewer
+from pycluster.client.patterns.drivers import renewer
 renewer.JOIN_TIMEOUT_MS = renewer.IDLE_TIMEOUT_MS = 600_000
 for first_ms in (1, None):
     renewed = threading.Event()

@@ -16,8 +16,9 @@ from pycluster.client.errors import (
 )
 from pycluster.client.options import ClientOptions
 from pycluster.client.patterns import SlidingWindow, dropped_invalidations
+from pycluster.client.patterns.drivers import dropped
 from pycluster.client.patterns.locks.locking import FOREVER_MS, Held, LockSteps
-from pycluster.client.patterns.steps import dropped, waiters
+from pycluster.client.patterns.steps import waiters
 from pycluster.client.patterns.steps.outages import InOutage, OutagePolicy
 from pycluster.client.patterns.steps.steps import WaitForEvent, blocking_request, read_request
 from pycluster.client.patterns.steps.waiters import Waiters

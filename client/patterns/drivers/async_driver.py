@@ -10,10 +10,10 @@ from anyio.abc import TaskGroup
 from pycluster.client.async_cluster import AsyncCluster
 from pycluster.client.connections.event_loop import running_loop
 from pycluster.client.errors import ClusterError, UsageError
+from pycluster.client.patterns.drivers.deletion_queue import QUEUED, is_queued, replay_first
+from pycluster.client.patterns.drivers.runners import LoopRunner, Runner
 from pycluster.client.patterns.errors import LoadTimeoutError
-from pycluster.client.patterns.steps.deletion_queue import QUEUED, is_queued, replay_first
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available, record_failure
-from pycluster.client.patterns.steps.runners import LoopRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     Renewal,

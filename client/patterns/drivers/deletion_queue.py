@@ -1,8 +1,8 @@
 """Queues the deletions that failed without an error for their caller, until their shard responds.
 
-A background thread per cluster replays them (:mod:`~pycluster.client.patterns.steps.deletion_replay`). Until
-then, the drivers replay a key's deletion before any other command for that key (:func:`replay_first`). This
-process therefore never reads a value that it has deleted, and no replay deletes a value that it writes later.
+A background thread per cluster replays them (``deletion_replay.py``). Until then, the drivers replay a key's
+deletion before any other command for that key (:func:`replay_first`). This process therefore never reads a
+value that it has deleted, and no replay deletes a value that it writes later.
 """
 
 import _thread
@@ -19,7 +19,7 @@ from pycluster.client.connections.gevent_support import GreenThread, has_green_t
 from pycluster.client.errors import AuthenticationError, ClosedError, ClusterError, DeadlineExceededError
 from pycluster.client.forks import after_fork, check_fork
 from pycluster.client.key_names import describe_key, describe_keys
-from pycluster.client.patterns.steps.dropped import record_dropped
+from pycluster.client.patterns.drivers.dropped import record_dropped
 from pycluster.client.patterns.steps.keys import canonical_key
 from pycluster.client.patterns.steps.outages import AnyCluster
 from pycluster.client.patterns.steps.steps import Send, SendAll, Sleep, Steps

@@ -25,13 +25,13 @@ import attrs
 from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError
 from pycluster.client.forks import after_fork, check_fork, may_fork_from_c
-from pycluster.client.patterns.steps.native_threads import (
+from pycluster.client.patterns.drivers.native_threads import (
     close_event_loop,
     green_library,
     native_sleep,
     start_native_thread,
 )
-from pycluster.client.patterns.steps.own_client import own_client
+from pycluster.client.patterns.drivers.own_client import own_client
 from pycluster.runtime import clock
 
 log = logging.getLogger(__name__)

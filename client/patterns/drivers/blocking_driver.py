@@ -11,10 +11,10 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.connections.gevent_support import ThreadEvent, has_green_threads
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.forks import check_fork, track_forks
-from pycluster.client.patterns.steps.deletion_queue import QUEUED, is_queued, replay_first
+from pycluster.client.patterns.drivers.deletion_queue import QUEUED, is_queued, replay_first
+from pycluster.client.patterns.drivers.renewer import RENEWER, renewal_client
+from pycluster.client.patterns.drivers.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.outages import OutagePolicy, is_available, record_failure
-from pycluster.client.patterns.steps.renewer import RENEWER, renewal_client
-from pycluster.client.patterns.steps.runners import BlockingRunner, Runner
 from pycluster.client.patterns.steps.steps import (
     CallLoader,
     RunInBackground,

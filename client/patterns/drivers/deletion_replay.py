@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from pycluster.client.errors import ClusterError
-from pycluster.client.patterns.steps.blocking_driver import BlockingDriver
-from pycluster.client.patterns.steps.deletion_queue import (
+from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
+from pycluster.client.patterns.drivers.deletion_queue import (
     DELETIONS,
     QUEUED,
     Delete,
@@ -21,9 +21,9 @@ from pycluster.client.patterns.steps.deletion_queue import (
     queued_by_shard,
     target_of,
 )
+from pycluster.client.patterns.drivers.own_client import own_client
 from pycluster.client.patterns.steps.jitter import random_fraction
 from pycluster.client.patterns.steps.outages import AnyCluster
-from pycluster.client.patterns.steps.own_client import own_client
 from pycluster.client.patterns.steps.steps import SendAll, Steps, read_request
 from pycluster.client.routing.outages import assess_failure
 from pycluster.runtime import clock
