@@ -191,7 +191,7 @@ class Cache:
             serializer=self._serializer,
             compress_above=self.store.values.compress_above,
             enabled=self.enabled,
-            outage=self._outage.mode,
+            outage="allow" if self._read_through.may_bypass else "raise",
             verify_hits=self._verify_hits,
         ), (self._driver.client,)
 
