@@ -2,9 +2,9 @@
 
 from pycluster.client.lazy_exports import guard_lazy_imports
 lazy from pycluster.client.patterns.cache.async_cache import AsyncCache, AsyncCached
-lazy from pycluster.client.patterns.cache.async_guard import AsyncPenetrationGuard
 lazy from pycluster.client.patterns.cache.cache import Cache, Cached
-lazy from pycluster.client.patterns.cache.guard import PenetrationGuard
+lazy from pycluster.client.patterns.cache.guard.async_guard import AsyncPenetrationGuard
+lazy from pycluster.client.patterns.cache.guard.guard import PenetrationGuard
 lazy from pycluster.client.patterns.database.database import Database
 lazy from pycluster.client.patterns.drivers.dropped import dropped_invalidations
 lazy from pycluster.client.patterns.errors import (

@@ -25,7 +25,7 @@ BLOCKING_MODULES: Final = {
     "pubsub/async_pubsub.py": "pubsub/pubsub.py",
     "pipelines/async_transaction.py": "pipelines/transaction.py",
     "patterns/cache/async_cache.py": "patterns/cache/cache.py",
-    "patterns/cache/async_guard.py": "patterns/cache/guard.py",
+    "patterns/cache/guard/async_guard.py": "patterns/cache/guard/guard.py",
     "patterns/writing/async_changes.py": "patterns/writing/changes.py",
     "patterns/limits/async_limits.py": "patterns/limits/limits.py",
     "patterns/semantic/async_semantic_cache.py": "patterns/semantic/semantic_cache.py",

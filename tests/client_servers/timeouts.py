@@ -6,7 +6,7 @@ import pytest
 from client_servers.shells import CONNECT_TIMEOUT_S, TIMEOUT_S
 
 from pycluster.client import ClientOptions
-from pycluster.client.patterns.cache import load_locks
+from pycluster.client.patterns.cache.loading import load_locks
 from pycluster.client.patterns.drivers import async_driver
 from pycluster.client.routing import circuit_breaker
 from pycluster.client.routing.circuit_breaker import NORMAL_BUDGET, RetryBudget

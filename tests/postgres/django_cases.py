@@ -29,7 +29,7 @@ from support.cached_reads import MAX_LAG_S, CountedReads, suspended
 from pycluster.client.errors import UsageError
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Database
-from pycluster.client.patterns.cache import holders
+from pycluster.client.patterns.cache.loading import holders
 from pycluster.client.patterns.database import transactions
 from pycluster.client.patterns.freshness import commits
 from pycluster.client.patterns.values.comparison import has_same_content

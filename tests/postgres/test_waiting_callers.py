@@ -11,7 +11,7 @@ from sqlalchemy.orm import Session
 from support.waiting import WAIT_TIMEOUT_S, wait_until
 
 from pycluster.client.patterns import Cache
-from pycluster.client.patterns.cache import holders, patience
+from pycluster.client.patterns.cache.loading import holders, patience
 
 pytestmark = pytest.mark.extended
 

@@ -1,1 +1,1 @@
-"""The read-through cache: cached functions, keys, tags and stampede protection."""
+"""The read-through cache: its API, policy, tags and direct operations. The subpackages implement the rest."""

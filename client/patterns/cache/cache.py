@@ -10,30 +10,30 @@ from pycluster.client.cluster import Cluster
 from pycluster.client.errors import ClusterError, UsageError
 from pycluster.client.events import StaleHit
 from pycluster.client.forks import defer_forks, preload_for_c_forks
-from pycluster.client.patterns.cache.background import (
+from pycluster.client.patterns.cache.functions.background import (
     check_background_without_dependencies,
     check_immutable,
     pin_loader,
 )
-from pycluster.client.patterns.cache.batch_load import BatchLoad, check_mapping
-from pycluster.client.patterns.cache.cached_function import (
+from pycluster.client.patterns.cache.functions.cached_function import (
     CachedFunction,
     DecoratedFunction,
     check_blocking,
     check_guard_without_dependencies,
     copy_function_metadata,
 )
-from pycluster.client.patterns.cache.function_registry import FunctionRegistry
-from pycluster.client.patterns.cache.guard_filter import Guard, GuardCheck, GuardId, validate_guard
-from pycluster.client.patterns.cache.key_templates import BatchKeys
-from pycluster.client.patterns.cache.lookup import CacheOutage, CacheRequest, name_of_loader
+from pycluster.client.patterns.cache.guard.guard_filter import Guard, GuardCheck, GuardId, validate_guard
+from pycluster.client.patterns.cache.keys.function_registry import FunctionRegistry
+from pycluster.client.patterns.cache.keys.key_templates import BatchKeys
+from pycluster.client.patterns.cache.loading.batch_load import BatchLoad, check_mapping
+from pycluster.client.patterns.cache.loading.lookup import CacheOutage, CacheRequest, name_of_loader
+from pycluster.client.patterns.cache.loading.read_through import ReadThrough, wait_limits
+from pycluster.client.patterns.cache.loading.verification import HitVerifier
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
-from pycluster.client.patterns.cache.read_through import ReadThrough, wait_limits
 from pycluster.client.patterns.cache.settings import is_switched_off
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.cache.unwritten import delete_outdated
-from pycluster.client.patterns.cache.verification import HitVerifier
 from pycluster.client.patterns.drivers.blocking_driver import BlockingDriver
 from pycluster.client.patterns.drivers.dropped import record_dropped
 from pycluster.client.patterns.freshness.loads import process_loads

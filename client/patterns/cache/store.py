@@ -6,7 +6,7 @@ from typing import Any
 import attrs
 
 from pycluster.client.patterns.cache import unwritten
-from pycluster.client.patterns.cache.single_flight import InFlightLoads
+from pycluster.client.patterns.cache.loading.single_flight import InFlightLoads
 from pycluster.client.patterns.cache.tags import Tags, tags_in
 from pycluster.client.patterns.steps.durations import Duration, to_milliseconds
 from pycluster.client.patterns.steps.steps import Steps

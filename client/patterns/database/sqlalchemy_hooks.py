@@ -8,7 +8,7 @@ from sqlalchemy import Connection, Dialect, Engine, Pool, RootTransaction, event
 from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.orm.attributes import instance_state
 
-from pycluster.client.patterns.cache.passed_connections import database_names
+from pycluster.client.patterns.cache.keys.passed_connections import database_names
 from pycluster.client.patterns.database import (
     drivers,
     equalities,

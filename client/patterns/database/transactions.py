@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache import holders
+from pycluster.client.patterns.cache.loading import holders
 from pycluster.client.patterns.database import worker_threads
 from pycluster.client.patterns.freshness import commits
 from pycluster.client.patterns.freshness.loads import enclosing_loads

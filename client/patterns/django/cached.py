@@ -10,17 +10,17 @@ from django.db.models.query import QuerySet, RawQuerySet
 from django.http.response import HttpResponseBase
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.cached_function import (
+from pycluster.client.patterns.cache.functions.cached_function import (
     CachedFunction,
     DecoratedFunction,
     check_async,
     check_blocking,
     copy_function_metadata,
 )
-from pycluster.client.patterns.cache.function_registry import FunctionRegistry
-from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.keys.function_registry import FunctionRegistry
+from pycluster.client.patterns.cache.keys.signatures import signature_of
+from pycluster.client.patterns.cache.loading.lookup import CacheRequest
 from pycluster.client.patterns.cache.policy import Policy, PolicySettings
-from pycluster.client.patterns.cache.signatures import signature_of
 from pycluster.client.patterns.django.backend import Backend
 from pycluster.client.patterns.django.clients import CLIENTS
 from pycluster.client.patterns.django.near_registry import drop_all_copies

@@ -3,7 +3,7 @@
 
 If they were removed before the commit, a reader could immediately cache the old row again. After the commit,
 if an in-progress load has read the old row, its result is not stored (see
-:mod:`~pycluster.client.patterns.cache.read_through`).
+:mod:`~pycluster.client.patterns.cache.loading.read_through`).
 """
 
 from typing import Any, Final, Self

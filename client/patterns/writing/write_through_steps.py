@@ -7,7 +7,7 @@ from typing import Any, Final
 from pycluster.client.errors import ClusterError
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns.cache import unwritten
-from pycluster.client.patterns.cache.load_locks import POLL_INTERVAL_MS, wakeup_commands
+from pycluster.client.patterns.cache.loading.load_locks import POLL_INTERVAL_MS, wakeup_commands
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.errors import PendingChangeError, StaleCacheError

@@ -7,7 +7,7 @@ from client_servers.shells import SHELLS
 from client_servers.timeouts import long_default_timeouts, long_holder_timeout, restore_outage_budget  # noqa: F401
 from client_servers.valkey import ValkeyCluster, send_command
 
-from pycluster.client.patterns.cache import holders
+from pycluster.client.patterns.cache.loading import holders
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 

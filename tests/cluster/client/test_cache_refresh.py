@@ -17,7 +17,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, UsageError
 from pycluster.client.patterns import AsyncCache, Cache, Database
-from pycluster.client.patterns.cache import holders
+from pycluster.client.patterns.cache.loading import holders
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
 DUE: dict[str, Any] = {"ttl": 600, "refresh_ahead": 599.999}

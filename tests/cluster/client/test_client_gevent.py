@@ -87,7 +87,7 @@ from time import monotonic, sleep as native_sleep
 {early_patch}
 from pycluster.client import Cluster
 from pycluster.client.patterns import Cache, Lock
-from pycluster.client.patterns.cache import load_locks
+from pycluster.client.patterns.cache.loading import load_locks
 from pycluster.client.patterns.drivers import renewer
 
 cluster = Cluster(sys.argv[1], int(sys.argv[2]), timeout_s=30, connect_timeout_s=30, pool_size_max=1)

@@ -17,7 +17,7 @@ from support.ports import free_port
 from pycluster.client.errors import ClusterError, ResponseError, UsageError
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import Cache
-from pycluster.client.patterns.cache.single_flight import InFlightLoads
+from pycluster.client.patterns.cache.loading.single_flight import InFlightLoads
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.errors import LoadTimeoutError
 

@@ -12,7 +12,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster, UsageError
 from pycluster.client.patterns import AsyncCache, Cache, NearCache
-from pycluster.client.patterns.cache import result_deletion
+from pycluster.client.patterns.cache.functions import result_deletion
 from pycluster.client.patterns.django import ClusterCache
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.patterns.values.envelope import FLAG_UNWRITTEN, pack_envelope

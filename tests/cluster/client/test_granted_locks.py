@@ -12,12 +12,12 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
-from pycluster.client.patterns.cache.grants import GRANTED_LOCK_TTL_MS, LockGrants
-from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS, LOCK_TTL_MS
+from pycluster.client.patterns.cache.loading.grants import GRANTED_LOCK_TTL_MS, LockGrants
+from pycluster.client.patterns.cache.loading.load_locks import HOLDER_TIMEOUT_MS, LOCK_TTL_MS
 from pycluster.runtime import clock
 from pycluster.supervisor.testing.local_cluster import LocalCluster
 
-CACHE = "pycluster.client.patterns.cache"
+LOADING = "pycluster.client.patterns.cache.loading"
 COUNTED = ("get", "getorlock", "set", "delifeq")
 
 
@@ -41,7 +41,7 @@ def test_miss_takes_two_commands_and_hit_takes_one(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("grants", "load_locks"):  # no lock renewal, however loaded the machine is
-        monkeypatch.setattr(f"{CACHE}.{module}.FIRST_RENEWAL_DELAY_MS", 60_000)
+        monkeypatch.setattr(f"{LOADING}.{module}.FIRST_RENEWAL_DELAY_MS", 60_000)
     with Cluster(*pycluster_cluster.address) as cluster:
         cache, node = Cache(cluster), cluster.primary_of("counted")
 
@@ -110,7 +110,7 @@ def _is_renewed(node: tuple[str, int], key: str) -> bool:
 def test_getorlock_lock_is_renewed_early_by_sync_and_async_loaders(
     pycluster_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(f"{CACHE}.load_locks.RENEWAL_INTERVAL_MS", 10 * LOCK_TTL_MS)
+    monkeypatch.setattr(f"{LOADING}.load_locks.RENEWAL_INTERVAL_MS", 10 * LOCK_TTL_MS)
     with Cluster(*pycluster_cluster.address) as cluster:
         node = cluster.primary_of("early")
 

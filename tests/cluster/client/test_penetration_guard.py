@@ -23,8 +23,8 @@ from pycluster.client.patterns import (
     PenetrationGuard,
     StaleCacheError,
 )
-from pycluster.client.patterns.cache import guard_scripts
-from pycluster.client.patterns.cache.guard_filter import BATCH_IDS_MAX, CAPACITY_MAX, PENDING_IDS_MAX
+from pycluster.client.patterns.cache.guard import guard_scripts
+from pycluster.client.patterns.cache.guard.guard_filter import BATCH_IDS_MAX, CAPACITY_MAX, PENDING_IDS_MAX
 from pycluster.client.patterns.steps.scripts import Script
 from pycluster.client.slots import key_slot
 from pycluster.supervisor.testing.local_cluster import LocalCluster

@@ -16,7 +16,7 @@ from support.waiting import wait_until
 
 from pycluster.client import AsyncCluster, Cluster
 from pycluster.client.patterns import AsyncCache, Cache
-from pycluster.client.patterns.cache.load_locks import HOLDER_TIMEOUT_MS
+from pycluster.client.patterns.cache.loading.load_locks import HOLDER_TIMEOUT_MS
 
 pytestmark = pytest.mark.extended
 

@@ -12,7 +12,7 @@ from pycluster.client import AsyncCluster, Cluster, UsageError
 from pycluster.client.events import StaleHit
 from pycluster.client.key_names import describe_key
 from pycluster.client.patterns import AsyncCache, Cache, NearCache, WriteBehind
-from pycluster.client.patterns.cache import verification
+from pycluster.client.patterns.cache.loading import verification
 
 
 class Site:

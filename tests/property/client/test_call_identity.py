@@ -22,8 +22,8 @@ import pytest
 from django.utils.datastructures import MultiValueDict
 from django.utils.safestring import SafeString
 
-from pycluster.client.patterns.cache.call_keys import CallKeys
-from pycluster.client.patterns.cache.key_templates import BatchKeys
+from pycluster.client.patterns.cache.keys.call_keys import CallKeys
+from pycluster.client.patterns.cache.keys.key_templates import BatchKeys
 
 SEEDS = range(3)
 CALLS_PER_SEED = 600

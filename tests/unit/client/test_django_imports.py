@@ -12,7 +12,7 @@ cache = ClusterCache("redis://127.0.0.1:1", {})
 NEVER_FOR_BLOCKING_CALLS = {
     *("anyio", "trio", "django.db", "django.http"),
     *("pycluster.client.async_cluster", "pycluster.client.commands.namespaces"),
-    *("pycluster.client.patterns.cache.lookup", "pycluster.client.patterns.database"),
+    *("pycluster.client.patterns.cache.loading.lookup", "pycluster.client.patterns.database"),
     *("pycluster.client.patterns.locks.lock", "pycluster.client.patterns.near.state"),
 }
 

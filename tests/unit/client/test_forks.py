@@ -19,7 +19,7 @@ RESET_LOCKS = {
     "forks.py",
     "patterns/database/installation.py",
     "patterns/cache/counts.py",
-    "patterns/cache/naming.py",  # only names the types
+    "patterns/cache/keys/naming.py",  # only names the types
     "patterns/django/clients.py",
     "patterns/freshness/commits.py",
     "patterns/near/state.py",

@@ -15,10 +15,10 @@ import attrs
 from pycluster.client import Address
 from pycluster.client.errors import ConnectionLostError, ResponseError
 from pycluster.client.options import ClientOptions
-from pycluster.client.patterns.cache.batch_load import BatchLoad
-from pycluster.client.patterns.cache.lookup import CacheRequest
+from pycluster.client.patterns.cache.loading.batch_load import BatchLoad
+from pycluster.client.patterns.cache.loading.lookup import CacheRequest
+from pycluster.client.patterns.cache.loading.read_through import ReadThrough
 from pycluster.client.patterns.cache.policy import Policy
-from pycluster.client.patterns.cache.read_through import ReadThrough
 from pycluster.client.patterns.cache.store import Store
 from pycluster.client.patterns.cache.tags import Tags
 from pycluster.client.patterns.cache.unwritten import REPLACE_SCRIPT

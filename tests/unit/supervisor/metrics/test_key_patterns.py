@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from pycluster.client.patterns.cache.load_locks import wakeup_key
+from pycluster.client.patterns.cache.loading.load_locks import wakeup_key
 from pycluster.client.patterns.values.envelope import LoadLock
 from pycluster.supervisor.metrics.usage.patterns import PatternMatcher, find_patterns
 

@@ -11,7 +11,7 @@ import pytest
 from unit.client.patterns.values.oracle import state_of
 
 from pycluster.client.patterns import JSON, PICKLE, SerializationError
-from pycluster.client.patterns.cache.failures import (
+from pycluster.client.patterns.cache.loading.failures import (
     decode_absent_error,
     decode_failure,
     encode_absent_error,

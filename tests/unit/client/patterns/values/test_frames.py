@@ -26,7 +26,7 @@ from unit.client.patterns.values.frames import (
 from unit.client.patterns.values.oracle import state_of
 
 from pycluster.client.patterns import JSON, MSGPACK, SerializationError, UnreadableValueError
-from pycluster.client.patterns.cache.arguments import encode_argument, has_encoding
+from pycluster.client.patterns.cache.keys.arguments import encode_argument, has_encoding
 from pycluster.client.patterns.values.comparison import has_same_content
 from pycluster.client.patterns.values.envelope import Entry
 from pycluster.client.patterns.values.results import ResultCodec

@@ -37,7 +37,7 @@ from unit.client.patterns.values.oracle import state_of
 from pycluster.client import Cluster
 from pycluster.client.errors import UsageError
 from pycluster.client.patterns import JSON, MSGPACK, PICKLE, Cache, SerializationError, UnreadableValueError
-from pycluster.client.patterns.cache.function_results import FunctionResults
+from pycluster.client.patterns.cache.functions.function_results import FunctionResults
 from pycluster.client.patterns.cache.policy import Policy
 from pycluster.client.patterns.values.annotations import return_type
 from pycluster.client.patterns.values.envelope import Entry

@@ -1,0 +1,1 @@
+"""Decorated functions: their calls, result codecs, background refresh checks, ``clear`` and pickling."""
