@@ -37,7 +37,7 @@ def test_only_rows_with_the_same_server_settings_share_processes() -> None:
 
 def test_all_port_loads_share_one_cluster() -> None:
     batches = batch_by_server_config(select_benchmarks(("ports",)))
-    assert [len(batch) for batch in batches] == [21, 1, 1]
+    assert [len(batch) for batch in batches] == [22, 1, 1]
 
 
 def test_all_application_loads_share_one_cluster() -> None:
