@@ -6,6 +6,7 @@ import datetime
 import io
 import subprocess
 import sys
+from typing import Any
 
 import asyncpg
 import pg8000.dbapi
@@ -110,7 +111,8 @@ def read_tenant(connection, schema, day):
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "pg8000", "psycopg_async", "asyncpg"])
 def test_schema_and_dates_must_be_declared_with_every_driver(shop, cache_cluster, driver):
     is_async, day = "async" in driver, datetime.date(2020, 2, 3)
-    engine = (create_async_engine if is_async else sa.create_engine)(shop.url(driver), poolclass=sa.NullPool)
+    create = create_async_engine if is_async else sa.create_engine
+    engine: Any = create(shop.url(driver), poolclass=sa.NullPool)
 
     async def is_cached(cache, db, key, **options):
         reads = CountedReads()

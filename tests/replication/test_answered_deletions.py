@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
+from typing import Any
 
 import pytest
 from replication.served_engine import HOST, PlainEngine
@@ -152,7 +153,7 @@ def test_memcached_deletion_waits(node: PlainEngine, request_bytes: bytes) -> No
             wait_until(lambda: names & other.info("commandstats").keys(), "the deletion")
 
 
-def cached_function(cluster: Cluster[bytes]) -> object:
+def cached_function(cluster: Cluster[bytes]) -> Any:
     function = Cache(cluster).cached(60, key="answer")(lambda: 42)
     assert function() == 42
     return function

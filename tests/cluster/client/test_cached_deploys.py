@@ -244,7 +244,7 @@ def test_django_methods_handle_a_typed_result(
     cache.incr_version(key)
     moved = next_cache.cached(60, key=key, tags=["users"], version="a")(loader_of(User("grace"), User))
     assert moved() == User("ada")
-    assert next_cache.cached(60, key=key, tags=["users"], version="b")(moved.__wrapped__)() == User("grace")  # type: ignore[attr-defined]
+    assert next_cache.cached(60, key=key, tags=["users"], version="b")(moved.__wrapped__)() == User("grace")
     assert next_cache.delete(key)
     assert not caplog.records
 
