@@ -45,11 +45,18 @@ class ClassTable:
             return None if kind in derived else reason
         if any(kind in classes for classes in self._generations()):
             return None
+        if kind.__module__.partition(".")[0] in ("pandas", "polars"):
+            return "is not a supported type of its library; convert it, as with `collect` or `to_dense`"
         bases = {base.__name__ for base in kind.__mro__}
         if name := next((one for one in sorted(self._undefined) if one.rpartition(".")[2] in bases), None):
             return (
                 f"an annotation names as `{name}`, but that name is not defined at run time; "
                 "import it at the top of the module, outside `if TYPE_CHECKING`"
+            )
+        if self._undefined:  # one of them may be an alias of the class
+            return (
+                f"no annotation names at run time; import `{'` and `'.join(sorted(self._undefined))}` at the "
+                "top of the module, outside `if TYPE_CHECKING`, or add the class to the annotation"
             )
         return _NOT_ADMITTED if self._annotated else _NOT_ADMITTED + _LAMBDA_REMEDY
 

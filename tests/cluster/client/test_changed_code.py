@@ -59,6 +59,7 @@ def release(source: str, **variables: Any) -> Any:
         ("def load(a, b, c=1): return c", "def load(a, b, c=2): return c"),
         ("def load(a, b, *, c=min): return c(a, b)", "def load(a, b, *, c=max): return c(a, b)"),
         ("def load(a, b, c=lambda: 1): return c()", "def load(a, b, c=lambda: 2): return c()"),
+        tuple(f"import re\ndef load(a, b, c=re.compile('{one}')): return c.pattern" for one in "ab"),
     ],
 )
 @pytest.mark.parametrize("has_near_cache", [False, True])
@@ -71,6 +72,14 @@ def test_edited_function_reloads_the_result(
             cached = cache.cached(60, key="{a}:{b}", early=0)(release(source))
             assert [cached(a=1, b=2) for _ in range(3)] == [release(source)(a=1, b=2)] * 3
             assert cached.counts.misses == 1
+
+
+def test_edited_function_behind_a_forwarding_closure_reloads(cluster: Cluster[Any], prefix: str) -> None:
+    def timed(function: Any) -> Any:
+        return lambda *args: function(*args)
+
+    decorate = Cache(cluster, prefix=prefix).cached(60, key="k", supplied=[])
+    assert [decorate(timed(release(f"def load(): return {one}")))() for one in (1, 2)] == [1, 2]
 
 
 def test_moved_function_keeps_its_results(cluster: Cluster[Any], prefix: str) -> None:

@@ -69,7 +69,9 @@ class CallKeys:
                 raise UsageError(f"{option} must be a list of names, not a string; use [{names!r}]")
         self._signature, self._ignore = signature_of(function), tuple(ignore)
         self._function = function_name = FunctionName.of(function, self._ignore)
-        check_decorators(function, function_name.text.partition("[")[0], supplied)
+        check_decorators(
+            function, function_name.text.partition("[")[0], supplied, ignore if template is None else None
+        )
         self._supplied = tuple(supplied or ())
         parameters = self._signature.parameters
         self._keyed = tuple(name for name in parameters if name not in self._ignore)

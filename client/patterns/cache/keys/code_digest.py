@@ -3,11 +3,13 @@
 import functools
 import hashlib
 import inspect
+import re
 import types
 from collections.abc import Iterator
 from typing import Any
 
 from pycluster.client.patterns.cache.keys.arguments import encode_argument, has_encoding
+from pycluster.client.patterns.cache.keys.hidden_functions import forwarding_targets
 from pycluster.client.patterns.cache.keys.immutability import is_immutable
 from pycluster.client.patterns.values.classes import digest_of
 
@@ -22,7 +24,14 @@ def own_function(loader: Any) -> types.FunctionType | None:
 
 
 def function_digest(function: types.FunctionType) -> str:
-    """Return 16 hexadecimal digits that identify a function's code, variables and immutable defaults."""
+    """Return 16 hexadecimal digits that identify a function's code, variables and immutable defaults.
+
+    They also cover the functions to which it may forward its arguments.
+    """
+    return digest_of(map(_own_digest, [function, *forwarding_targets(function)]))
+
+
+def _own_digest(function: types.FunctionType) -> str:
     defaults = [*enumerate(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).items()]
     return digest_of(
         [
@@ -64,7 +73,9 @@ def _default_text(value: Any) -> str:
     if type(value) is tuple:
         return repr(list(map(_default_text, value)))
     if type(value) is types.FunctionType and value.__name__ == "<lambda>":
-        return function_digest(value)
+        return _own_digest(value)
+    if isinstance(value, re.Pattern):
+        return ascii((value.pattern, value.flags))
     if isinstance(value, type | types.FunctionType | types.BuiltinFunctionType):
         return value.__qualname__
     return repr(encode_argument(value)) if is_immutable(value) and has_encoding(value) else ""

@@ -1,14 +1,14 @@
 """Requires ``supplied=`` for the decorators below ``cached``, because any of them may add an argument."""
 
 import functools
-import inspect
-import json
 import types
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from pycluster.client.errors import UsageError
-from pycluster.client.patterns.cache.keys.naming import TRANSPARENT_PACKAGES, contents_of, package_of
+from pycluster.client.patterns.cache.keys.hidden_functions import forwarding_targets, hidden_definition
+from pycluster.client.patterns.cache.keys.key_errors import ignore_option
+from pycluster.client.patterns.cache.keys.naming import TRANSPARENT_PACKAGES, package_of
 from pycluster.client.patterns.cache.keys.signatures import signature_of
 
 _ACCEPTED_PACKAGES: Final = (
@@ -22,17 +22,30 @@ _ACCEPTED_PACKAGES: Final = (
 """The packages whose decorators pass arguments on unchanged."""
 
 
-def check_decorators(function: Any, name: str, supplied: Sequence[str] | None) -> None:
-    """Raise UsageError if ``supplied`` is missing although a decorator needs it, or has an unknown name."""
-    *wrappers, inner = _layers(function)
+def check_decorators(
+    function: Any, name: str, supplied: Sequence[str] | None, ignore: Sequence[str] | None
+) -> None:
+    """Raise UsageError if a decorator hides the function, or if ``supplied`` is missing or invalid.
+
+    ``ignore`` is None if the function has a key template.
+    """
+    *wrappers, inner = layers = list(_layers(function))
+    if hidden := hidden_definition(function, layers):
+        raise UsageError(
+            f"cannot identify the calls of {hidden.__qualname__}, because a decorator hides its parameters "
+            "and its code; put `cached` below that decorator, or add `functools.wraps` to the decorator "
+            "(`functools.update_wrapper` in a class)"
+        )
     if supplied is None:
-        if unknown := [one for one in wrappers if not _is_accepted(one)] or _anonymous_wrapper(inner):
+        unknown = [one for one in wrappers if not _is_accepted(one)]
+        if unknown := unknown or ([inner] if forwarding_targets(inner) else []):
+            option = "" if ignore is None else f" with {ignore_option([*ignore, 'session'])}"
             code = unknown[0].__code__ if type(unknown[0]) is types.FunctionType else None
             raise UsageError(
                 f"cannot identify the calls of {name}, because its decorator "
                 f"{code.co_qualname if code else type(unknown[0]).__qualname__} may supply an argument; put "
                 "`cached` below that decorator, or declare the parameters that it supplies, as in "
-                'supplied=["session"], or supplied=[] if it passes all arguments on unchanged'
+                f'supplied=["session"]{option}, or supplied=[] if it passes all arguments on unchanged'
             )
         return
     for one in supplied:
@@ -45,7 +58,7 @@ def supplied_error(name: str, used: Sequence[str], ignore: Sequence[str] | None)
     names = " and ".join(used)
     remedy = f"remove {names} from the templates"
     if ignore is not None:
-        remedy = f"pass ignore={json.dumps([*ignore, *used], ensure_ascii=False)}"
+        remedy = f"pass {ignore_option([*ignore, *used])}"
     return UsageError(
         f"cannot identify the calls of {name} by {names}, which another decorator supplies; put `cached` "
         f"below that decorator, or {remedy} if the result does not depend on {names}"
@@ -70,15 +83,3 @@ def _is_accepted(wrapper: Any) -> bool:
     if isinstance(wrapper, functools.partial) or getattr(wrapper, "_bound", None):  # these add arguments
         return False
     return package_of(wrapper if type(wrapper) is types.FunctionType else type(wrapper)) in _ACCEPTED_PACKAGES
-
-
-def _anonymous_wrapper(function: Any) -> list[Any]:
-    """Return the function if it takes ``*args`` or ``**kwargs`` and captures another function.
-
-    That is a wrapper without ``functools.wraps``.
-    """
-    if type(function) is not types.FunctionType:
-        return []
-    is_variadic = function.__code__.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS)
-    captured = map(contents_of, function.__closure__ or ())
-    return [function] if is_variadic and any(type(one) is types.FunctionType for one in captured) else []

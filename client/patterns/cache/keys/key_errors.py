@@ -52,7 +52,7 @@ def check_default_key(function: FunctionName, definition: Callable[..., Any], ig
     ignored = [*ignore, *(name.rpartition(".")[2] for name in names)]
     remedy = (
         f"pass an explicit key{_suggest_key(function, others, connections, uses_id=False)}. If the result "
-        f"never depends on {' and '.join(names)}, pass {_ignore_option(ignored)} instead"
+        f"never depends on {' and '.join(names)}, pass {ignore_option(ignored)} instead"
     )
     if all(is_connection(function.captured.get(name)) for name in names):
         remedy = _suggest_ignore(ignored)
@@ -66,7 +66,7 @@ def rebound_error(function: FunctionName, variable: str) -> UsageError:
     """Return the error for a call after a captured variable got another value."""
     return UsageError(
         f"the default key of {function.text.partition('[')[0]} has the previous value of {variable}, which "
-        f"was rebound; make {variable} a parameter, or pass {_ignore_option([*function.ignore, variable])} "
+        f"was rebound; make {variable} a parameter, or pass {ignore_option([*function.ignore, variable])} "
         "if the result never depends on it"
     )
 
@@ -164,10 +164,11 @@ def _captured_fields(function: FunctionName, name: str) -> dict[str, str]:
 
 def _suggest_ignore(names: Sequence[str]) -> str:
     return (
-        f"pass {_ignore_option(names)} if the result is the same for every connection, and otherwise an "
+        f"pass {ignore_option(names)} if the result is the same for every connection, and otherwise an "
         "explicit key template that identifies the connection's data"
     )
 
 
-def _ignore_option(names: Sequence[str]) -> str:
+def ignore_option(names: Sequence[str]) -> str:
+    """Return the option ``ignore`` with these names, as source text."""
     return f"ignore={json.dumps(list(dict.fromkeys(names)), ensure_ascii=False)}"

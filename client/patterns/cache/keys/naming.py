@@ -23,8 +23,8 @@ from pycluster.client.patterns.cache.keys.arguments import (
     has_encoding,
     qualified_name,
 )
-from pycluster.client.patterns.cache.keys.code_digest import bytecode_digest
-from pycluster.client.patterns.cache.keys.immutability import is_immutable
+from pycluster.client.patterns.cache.keys.code_digest import bytecode_digest, own_function
+from pycluster.client.patterns.cache.keys.immutability import is_global, is_immutable
 from pycluster.client.patterns.cache.keys.scripts_and_notebooks import module_run, script_identity
 from pycluster.client.patterns.cache.keys.signatures import signature_of
 
@@ -271,6 +271,13 @@ class FunctionName:
             defaults.keyless = []
         self._merge(defaults)
 
+    def _function_with_defaults(self, value: Any) -> types.FunctionType | None:
+        """Return the nested function behind a captured callable, unless the name has its defaults already."""
+        if isinstance(value, types.FunctionType):
+            return None if value.__name__ == "<lambda>" else value
+        function = own_function(value)  # behind `functools.cache`, for example
+        return None if is_global(function) or function in self._enclosing else function
+
     def _encode(self, variable: str, value: Any) -> Encoding | None:
         """Return the encoding of a value that can be part of the name, or else None."""
         if isinstance(value, types.ModuleType):
@@ -281,10 +288,10 @@ class FunctionName:
             if any(value is one for one in self._enclosing):  # a recursive closure
                 return qualified_name(value), ""
             inner = FunctionName.of(value, self.ignore, self._enclosing)
-            if isinstance(value, types.FunctionType) and "<" in inner.text and value.__name__ != "<lambda>":
+            if "<" in inner.text and (defined := self._function_with_defaults(value)):
                 chain = itertools.pairwise((*self._enclosing, value))
                 is_wrapped = all(getattr(outer, "__wrapped__", None) is one for outer, one in chain)
-                inner._mark_defaults(value, is_wrapped=is_wrapped)
+                inner._mark_defaults(defined, is_wrapped=is_wrapped)
             for parameter, default in _bound_defaults(value).items():
                 inner._add(parameter, default, is_captured=True)
             self.unrepresentable += [f"{variable}.{name}" for name in inner.unrepresentable]
@@ -376,6 +383,8 @@ def _is_function(value: Any) -> bool:
 
 
 def _is_inert(value: Any) -> bool:
+    if qualified_name(type(value)) == "django.db.transaction.Atomic":
+        return True
     return isinstance(value, _INERT_TYPES) or package_of(type(value)) in _TELEMETRY_PACKAGES
 
 

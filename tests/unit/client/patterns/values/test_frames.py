@@ -201,3 +201,9 @@ def test_first_hit_of_a_process_imports_only_the_library_of_its_value(library: s
         print(frame["a"].sum(), *sys.modules.keys() & {{"pandas", "polars"}})
     """
     assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["3", library]
+
+
+@pytest.mark.parametrize("value", [pl.LazyFrame({"a": [1]}), pd.DataFrame({"a": pd.arrays.SparseArray([1])})])
+def test_unsupported_library_type_is_not_blamed_on_the_annotation(value: Any) -> None:
+    with pytest.raises(SerializationError, match="not a supported type of its library; convert it"):
+        store(value, pd.DataFrame)

@@ -499,3 +499,10 @@ def test_cache_imports_no_optional_library() -> None:
         f"import sys; from pycluster.client.patterns import Cache; print(*sys.modules.keys() & {libraries})"
     )
     assert subprocess.check_output([sys.executable, "-c", code], text=True).split() == []
+
+
+def test_refusal_names_an_undefined_alias() -> None:
+    def load() -> Member: ...  # type: ignore[name-defined]
+
+    with pytest.raises(SerializationError, match=r"import `Member` .* outside `if TYPE_CHECKING`"):
+        store(return_type(load), ADA)

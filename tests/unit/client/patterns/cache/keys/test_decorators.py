@@ -65,7 +65,10 @@ def timed() -> Any:
 )
 @pytest.mark.parametrize("template", [None, "all"])
 def test_unknown_decorator_requires_supplied(decorate: Any, template: str | None) -> None:
-    with pytest.raises(UsageError, match=r'put `cached` below .* supplied=\["session"\], or supplied=\[\]'):
+    option = "" if template else r' with ignore=\["session"\]'
+    with pytest.raises(
+        UsageError, match=rf'`cached` below .* supplied=\["session"\]{option}, or supplied=\[\]'
+    ):
         CallKeys(decorate(items), template, ())
     assert CallKeys(decorate(items), "all", (), supplied=[]).key((7,), {}) == "all"
 
@@ -129,3 +132,74 @@ def test_arguments_before_a_supplied_parameter_may_be_positional() -> None:
 def test_supplied_may_name_a_parameter_that_a_declared_signature_hides() -> None:
     keys = CallKeys(with_signature(orders), None, (), ignore=["session"], supplied=["session"])
     assert keys.key((7, 2), {}) == f"{__name__}.orders:7,2"
+
+
+def with_tenant(function: Any) -> Any:
+    return lambda page: function(7, page)
+
+
+class WithTenant:
+    def __init__(self, function: Any) -> None:
+        self.function = function
+
+    def __call__(self, page: int) -> Any:
+        return self.function(7, page)
+
+
+@pytest.mark.parametrize(
+    "decorate",
+    [
+        *(with_tenant, WithTenant, without_wraps),
+        lambda function: WithTenant(function).__call__,
+        lambda function: lambda page, held=function: held(7, page),
+        lambda function: functools.partial(lambda held, page: held(7, page), function),
+        lambda function: functools.cache(with_tenant(functools.cache(function))),
+    ],
+)
+@pytest.mark.parametrize("options", [{}, {"key": "all"}, {"supplied": []}])
+def test_decorator_that_hides_the_definition_is_refused(decorate: Any, options: dict[str, Any]) -> None:
+    def cached(function: Any) -> Any:
+        return Cache(Cluster()).cached(1, **options)(function)
+
+    with pytest.raises(UsageError, match=r"invoices, because a decorator hides .* `functools.wraps`"):
+
+        @timed()
+        @cached
+        @decorate
+        def invoices[T](tenant: T, page: int) -> None: ...
+
+
+def test_closure_may_capture_a_decorated_helper() -> None:
+    @functools.cache
+    def helper(page: int) -> int:
+        return page
+
+    @Cache(Cluster()).cached(1)
+    def first(page: int) -> int:
+        return helper(page)
+
+    second = Cache(Cluster()).cached(1)(lambda page: helper(page) + 1)
+    assert first.key(2).endswith(".helper]:2")
+    assert second.key(2).endswith(".helper]:2")
+
+
+def test_nested_function_may_be_atomic() -> None:
+    @Cache(Cluster()).cached(1)
+    @transaction.atomic
+    def total(page: int) -> None: ...
+
+    assert total.key(2).endswith(".total]:2")
+
+
+@pytest.mark.parametrize("wrap", [functools.cache, functools.partial, Cache(Cluster()).cached(1)])
+def test_defaults_of_a_wrapped_helper_identify_a_call(wrap: Any) -> None:
+    def identify(site: object) -> tuple[str, bytes]:
+        @wrap
+        def settings(site: object = site) -> object:
+            return site
+
+        return CallKeys(lambda: settings(), None, ()).identify((), {})
+
+    assert identify("acme") == identify("acme") != identify("globex")
+    with pytest.raises(UsageError, match=r"depends on settings\.site"):
+        identify(["acme"])
