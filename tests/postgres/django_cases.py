@@ -335,7 +335,7 @@ def test_schema_and_dates_must_be_declared(key, options, is_cached, is_async):
         return counted.loaded(await Visit.objects.filter(day__gte=day).acount())
 
     cached = cache.cached(600, key=f"visits{next(users)}:{key}", depends=db, **options)
-    function, arguments = cached(visits_async if is_async else visits), ("public", datetime.date(2020, 2, 3))
+    function, arguments = cached(visits_async if is_async else visits), ("public", datetime.date.today())
     counted.function = async_to_sync(function) if is_async else function
     db.sync()
     assert [counted.is_hit(*arguments) for _ in range(3)][-1] == is_cached

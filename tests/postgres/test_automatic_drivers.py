@@ -110,7 +110,7 @@ def read_tenant(connection, schema, day):
 
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "pg8000", "psycopg_async", "asyncpg"])
 def test_schema_and_dates_must_be_declared_with_every_driver(shop, cache_cluster, driver):
-    is_async, day = "async" in driver, datetime.date(2020, 2, 3)
+    is_async, day = "async" in driver, datetime.date.today()
     create = create_async_engine if is_async else sa.create_engine
     engine: Any = create(shop.url(driver), poolclass=sa.NullPool)
 

@@ -48,9 +48,31 @@ def test_date_counts_as_an_argument_only_if_the_key_identifies_it(shop, count):
     with_argument(shop, lambda text: count(date.fromisoformat(text))).warm("2020-02-03")
     with_argument(shop, lambda one: count(one.end)).warm(period)
     with_argument(shop, lambda one: count(one.end), "{value.end}").warm(period)
-    for key in ("{value.start}", "any"):
+    for key in ("{value.start}", "{value.end:%Y-%m}", "any"):
         reads = with_argument(shop, lambda one: count(one.end), key)
         assert not any(reads.is_hit(period) for _ in range(3))
+
+
+def test_formatted_date_in_a_key_is_no_argument(shop, count):
+    reads = with_argument(shop, count, "{value:%Y-%m-01}")
+    assert not any(reads.is_hit(DAY.replace(day=1)) for _ in range(3))
+
+
+@pytest.mark.parametrize("days", [0, 7])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_date_from_the_clock_that_equals_an_argument_is_not_cached(shop, count, days, is_nested):
+    query = with_argument(shop, count).function if is_nested else count
+    start = date.today() - timedelta(days)
+    reads = with_argument(shop, lambda one: query([one, date.today() - timedelta(days)]))
+    assert not any(reads.is_hit(start) for _ in range(3))
+    with_argument(shop, query).warm(start)
+
+
+@pytest.mark.parametrize(("argument", "parameter"), [(str, date.fromisoformat), (date.fromisoformat, str)])
+def test_todays_date_is_not_matched_as_text(shop, count, argument, parameter):
+    today = str(date.today())
+    reads = with_argument(shop, lambda _: count(parameter(today)))
+    assert not any(reads.is_hit(argument(today)) for _ in range(3))
 
 
 def test_date_in_the_key_of_get_or_load_is_an_argument(shop, count):

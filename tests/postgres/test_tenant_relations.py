@@ -6,6 +6,7 @@ import itertools
 import psycopg
 import pytest
 from support.cached_reads import MAX_LAG_S, CountedReads
+from support.followed_shop import assert_not_cached
 from support.waiting import wait_until
 
 from pycluster.client.patterns import Database
@@ -139,6 +140,33 @@ def test_tenant_relation_that_cannot_be_looked_up_is_not_cached(shop, db, caplog
         schemas = ["acme", "beta"] * 3
         assert [reads.function(schema, query) for schema in schemas] == schemas
     assert "the tenant's schema is unknown" in caplog.text
+
+
+def test_report_across_tenants_is_cached_once_it_follows_the_warning(shop, db, caplog):
+    def report(**options):
+        inner = shop.cache.cached(600, key=f"{next(shop.numbers)}:{{schema}}", depends=db, **options)(
+            lambda schema: shop.rows(f"TABLE {schema}.own")
+        )
+        return shop.cached(lambda: inner("acme") + inner("beta"), depends=db)
+
+    db._tracker._warned_ns.clear()
+    assert_not_cached(report(schema="{schema}"), caplog, "remove that function's `schema=`")
+    report().warm()
+
+
+def test_get_or_load_is_cached_once_it_follows_the_warning(shop, db, caplog):
+    reads = CountedReads()
+    with shop.connect() as connection:
+        connection.execute("SET search_path = acme")
+        reads.function = lambda schema=None: shop.cache.get_or_load(
+            "own:acme",
+            lambda: reads.loaded(shop.rows("TABLE own", connection)),
+            600,
+            depends=db,
+            schema=schema,
+        )
+        assert_not_cached(reads, caplog, "`schema=tenant`")
+        reads.warm("acme")
 
 
 def test_schema_counts_in_a_hashed_key_and_after_set_config(shop, db):

@@ -74,7 +74,13 @@ def check_tenant(
     name = (table := min(candidates)).partition(".")[2]
     is_repeated = is_repeated or name in subscription.repeated_names
     if is_repeated and f"{load.schema}.{name}" not in candidates:
-        _reject_schema(load, f"it reads {table}, and another schema also has a table or view {name}")
+        remedy = (
+            "its `schema=` names a different schema, so correct that or the search path"
+            if load.schema
+            else 'name the schema in the query, or declare it, as in `schema="{tenant}"` for a parameter '
+            "`tenant`; `get_or_load` takes the value, as in `schema=tenant`, and needs it in the key too"
+        )
+        load.reject(f"it reads {table}, and another schema also has a table or view {name}; {remedy}")
 
 
 def check_inner_schema(load: Load, databases: Collection[FreshnessTracker], schema: str) -> None:
@@ -87,7 +93,10 @@ def check_inner_schema(load: Load, databases: Collection[FreshnessTracker], sche
         if not inner or tracker.keys_identify_tenant:
             continue
         if schema and schema != load.schema:
-            _reject_schema(load, "it uses a cached value that declares a schema")
+            load.reject(
+                "it uses a cached value that declares a schema; declare the same schema, or else name the "
+                "schema in the inner function's queries and remove that function's `schema=`"
+            )
         elif not schema and any(one.keys_identify_tenant for one in inner):
             check_unresolved(load, tracker, "a cached value of a `Database` with `keys_identify_tenant`")
 
@@ -97,16 +106,6 @@ def check_inner_tables(load: Load, subscription: Subscription, tags: Iterable[by
     names = {tag.partition(b":")[0].decode(errors="replace") for tag in tags} - {DEFINITIONS}
     for table in sorted(names & subscription.tables_by_name.keys()):
         check_declared(load, subscription, [table])
-
-
-def _reject_schema(load: Load, cause: str) -> None:
-    if load.schema:
-        load.reject(f"{cause}, but its `schema=` names a different schema; correct that, or the search path")
-    else:
-        load.reject(
-            f'{cause}; declare the schema, as in `schema="{{tenant}}"` for a parameter `tenant`, or name it '
-            "in the query"
-        )
 
 
 def _reject_omitted(load: Load, table: str) -> None:

@@ -105,11 +105,11 @@ class KeyTemplate:
         return key, encode_variant(marks) if marks else b""
 
     def values(self, arguments: Mapping[str, Any]) -> tuple[Any, ...]:
-        """Return the values of a call's placeholders. Of the formatted ones, only scalars are included."""
-        values = []
+        """Return the template, which may have constants, and the values that a call's key has in full."""
+        values = [self._template]
         for field, parameter, conversion, spec, _ in self._placeholders:
             value = arguments[field] if field == parameter else _FORMATTER.get_field(field, (), arguments)[0]
-            if not (conversion or spec) or is_scalar_value(value):
+            if not spec and (not conversion or is_scalar_value(value)):
                 values.append(value)
         return tuple(values)
 
