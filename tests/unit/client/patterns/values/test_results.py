@@ -502,7 +502,7 @@ def test_cache_imports_no_optional_library() -> None:
 
 
 def test_refusal_names_an_undefined_alias() -> None:
-    def load() -> Member: ...  # type: ignore[name-defined]
+    def load() -> UserAlias: ...  # type: ignore[name-defined]  # noqa: F821
 
-    with pytest.raises(SerializationError, match=r"import `Member` .* outside `if TYPE_CHECKING`"):
+    with pytest.raises(SerializationError, match=r"import `UserAlias` .* outside `if TYPE_CHECKING`"):
         store(return_type(load), ADA)
