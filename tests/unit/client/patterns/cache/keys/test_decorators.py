@@ -165,7 +165,7 @@ def test_decorator_that_hides_the_definition_is_refused(decorate: Any, options: 
 
         @timed()
         @cached
-        @decorate
+        @decorate  # type: ignore[untyped-decorator]
         def invoices[T](tenant: T, page: int) -> None: ...
 
 
@@ -185,7 +185,7 @@ def test_closure_may_capture_a_decorated_helper() -> None:
 
 def test_nested_function_may_be_atomic() -> None:
     @Cache(Cluster()).cached(1)
-    @transaction.atomic
+    @transaction.atomic  # type: ignore[untyped-decorator]
     def total(page: int) -> None: ...
 
     assert total.key(2).endswith(".total]:2")
@@ -194,7 +194,7 @@ def test_nested_function_may_be_atomic() -> None:
 @pytest.mark.parametrize("wrap", [functools.cache, functools.partial, Cache(Cluster()).cached(1)])
 def test_defaults_of_a_wrapped_helper_identify_a_call(wrap: Any) -> None:
     def identify(site: object) -> tuple[str, bytes]:
-        @wrap
+        @wrap  # type: ignore[untyped-decorator]
         def settings(site: object = site) -> object:
             return site
 
