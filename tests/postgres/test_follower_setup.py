@@ -154,9 +154,9 @@ def test_generated_columns_never_make_updates_fail(database):
 def test_only_a_table_in_the_search_path_has_its_bare_name(database):
     database.execute(f"{ORDERS} CREATE SCHEMA other; CREATE TABLE other.orders (id int PRIMARY KEY)")
     database.follow("other.orders", "orders:id", "public.orders:user_id")
-    # A result is not cached unless its key names the schema that the search path has chosen.
+    # A result is not cached unless it declares the schema that the search path has chosen.
     bare, other = (
-        CachedQuery(database, key_prefix="public:", id=1),
+        CachedQuery(database, schema="public", id=1),
         CachedQuery(database, "other.orders").warm(),
     )
     bare.db.watch(database.connection)  # its search path decides between the two tables

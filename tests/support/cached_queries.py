@@ -24,13 +24,14 @@ class CachedQuery:
         table: str = "orders",
         *,
         max_lag: float = MAX_LAG_S,
-        key_prefix: str = "",
+        schema: str | None = None,
         **equal: Any,
     ) -> None:
         self.database, self.loads, self._values = database, 0, tuple(equal.values())
         self._cache = Cache(database.client, prefix=f"{database.name}:")
         self.db = Database(self._cache, database.name, max_lag=max_lag)
-        self._key, self._depends = f"{key_prefix}{table}:{equal}", [self.db.rows(table, **equal)]
+        self._key, self._depends = f"{schema or ''}{table}:{equal}", [self.db.rows(table, **equal)]
+        self._schema = schema
         conditions = "".join(f" AND {_quote(column)} IS NOT DISTINCT FROM %s" for column in equal)
         name = ".".join(map(_quote, table.split(".")))
         self.sql = f"SELECT left(t::text, 100) FROM {name} t WHERE true{conditions} ORDER BY 1 LIMIT 100"
@@ -41,7 +42,9 @@ class CachedQuery:
 
     def read(self) -> list[str]:
         """Return the rows through the cache."""
-        rows: list[str] = self._cache.get_or_load(self._key, self._load, 600, depends=self._depends)
+        rows: list[str] = self._cache.get_or_load(
+            self._key, self._load, 600, depends=self._depends, schema=self._schema
+        )
         return rows
 
     def is_hit(self) -> bool:
