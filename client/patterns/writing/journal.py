@@ -167,7 +167,7 @@ class Journal:
                 raise JournalFullError(self._pending, self.failure)
         if not (reply := (yield from _APPEND_SCRIPT.call([self.key], key, bytes((code,)) + payload))):
             raise UsageError(
-                f"{self.key}: the change was rejected, because the journal is in a cache that loses all keys "
+                f"{self.key}: the change was rejected, because the journal is in a cache that loses writes "
                 "in a crash; connect WriteBehind to a Redis port, or start the cluster with --appendonly yes"
             )
         added, self._pending = reply
