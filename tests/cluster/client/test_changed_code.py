@@ -126,7 +126,7 @@ def test_load_in_progress_is_not_shared_with_other_code(
     source = f"def load():\n if wait(): {outcome}\n return 'old'"
     if is_refresh:
         (first := decorate(release(source, wait=bool)))()
-        stale = with_fresh_until(cluster.get(first.key()), 1)
+        stale = with_fresh_until(cluster.get(first.key()) or b"", 1)
         assert parse_if_value(stale) is not None
         cluster.set(first.key(), stale)
 
