@@ -44,7 +44,7 @@ def test_single_host_serves_while_its_disk_stalls(hosts: tuple[Host, ...], appen
         with disk.frozen():
             # The bus now has a state write pending, and three processes have something to log.
             replica = _kill_replica(host)
-            _assert_serving(hosts, STALL_S)
+            _assert_serving(hosts, STALL_S, has_aof=appendonly == "yes")
             status = host.cli.complete_status()
             assert status["supervisor_pid"] == host.cli.supervisor.pid
         wait_until(lambda: host.cli.pids()[replica] not in (None, pids[replica]), "the replica's restart")
@@ -73,7 +73,7 @@ def test_hosts_keep_their_leases_while_disks_stall(
                 stack.enter_context(disk.frozen())
             # The coordinator proposes a map that the frozen voters cannot save.
             replica = _kill_replica(third)
-            _assert_serving([first, second], STALL_S)
+            _assert_serving([first, second], STALL_S, has_aof=appendonly == "yes")
             assert first.cli.complete_status()["supervisor_pid"] == first.cli.supervisor.pid
             wait_until(lambda: all(lease_error(each.cli.directory) is None for each in hosts), "the leases")
         wait_for_replicas(first, 2)
@@ -224,10 +224,14 @@ def _kill_replica(host: Host, *, is_logging: bool = False) -> str:
     raise AssertionError("the host has no replica")
 
 
-def _assert_serving(hosts: Sequence[Host], duration_s: float) -> None:
-    """Write at every kind of port, over new connections. The first host has the primaries."""
+def _assert_serving(hosts: Sequence[Host], duration_s: float, *, has_aof: bool = False) -> None:
+    """Write at every kind of port, over new connections. The first host has the primaries.
+
+    With an AOF, a Redis port's writes wait for the disk, so only its reads continue.
+    """
+    ports = (CACHE_PORT, PLAIN_PORT) if has_aof else (REDIS_PORT, CACHE_PORT, PLAIN_PORT)
     clients: list[Any] = [hosts[0].client(PORT)]
-    clients += [host.client(port) for host in hosts for port in (REDIS_PORT, CACHE_PORT, PLAIN_PORT)]
+    clients += [host.client(port) for host in hosts for port in ports]
     end_s, count = time.monotonic() + duration_s, 0
     while time.monotonic() < end_s:
         count += 1
@@ -236,6 +240,8 @@ def _assert_serving(hosts: Sequence[Host], duration_s: float) -> None:
             client.connection_pool.disconnect()
         for host in hosts:
             _assert_memcached_serving(host)
+            with host.client(REDIS_PORT) as reader:
+                assert reader.get("missing") is None
         time.sleep(0.2)
 
 
