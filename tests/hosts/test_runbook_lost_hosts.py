@@ -2,10 +2,11 @@
 
 import re
 import shutil
+from itertools import batched
 
 import pytest
 from hosts.machines import Host, running_witness, wait_for_replicas, wait_for_voters
-from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook
+from hosts.runbook import CACHE_PORT, PORTS_AND_CACHE, REDIS_PORT, RUNBOOK_TIMEOUT_S, Runbook, value_of
 from support.advice import (
     advised_commands,
     follow_advice,
@@ -146,6 +147,11 @@ def test_lost_shards_are_restored_without_a_quorum(runbook: Runbook) -> None:
     )
     assert len(survivor.cluster_map.hosts) == 3
     restore = printed_restore(runbook.run(survivor, advised, stdin="y\ny\n"))
+    # A cache's replica that may have lagged restarts empty, without its old snapshot, and is then refilled.
+    kept = [key for key in runbook.keys[CACHE_PORT] if not lost_slots >> key_slot(key.encode()) & 1]
+    with survivor.client(CACHE_PORT) as client:
+        for keys in batched(kept, 100, strict=False):
+            client.mset({key: value_of(key) for key in keys})
     assert "the lost data does not fit" in runbook.run(survivor, restore, status=2)
     replacement = runbook.hosts[3]
     replacement.join(survivor)
