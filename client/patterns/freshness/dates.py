@@ -37,9 +37,18 @@ def check_call_dates(key: str, arguments: Sequence[object]) -> None:
 
 
 def flatten(parameters: object) -> list[Any]:
-    """Return a query's parameters or a call's arguments, followed by the values that they contain."""
+    """Return a query's parameters or a call's arguments, followed by the values that they contain.
+
+    Each parameter is expanded, but a container inside one only once, because it may contain itself.
+    """
     values: list[Any] = [parameters]
-    for value in values:
+    seen, nested_start = set[int](), 1
+    for index, value in enumerate(values):
+        if index == 1:
+            nested_start = len(values)
+        if index >= nested_start and id(value) in seen:
+            continue
+        seen.add(id(value))
         kind = type(value)
         if isinstance(value, (list, tuple, set, frozenset)) or kind.__name__.endswith("Multirange"):
             values += value
